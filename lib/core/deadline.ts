@@ -15,7 +15,8 @@ function afterPendingIo(callback: () => void): Timer {
 
 /**
  * Runs the `callback` of a timeout once the store has had time to reply. A stall of the event loop delays both replies
- * and requests, so this reads pending I/O, and then waits for as long as the timeout is late.
+ * and requests, so this reads pending I/O, and then waits for as long as the timeout is late, up to
+ * {@link MAX_SILENCE_MS}.
  *
  * @param delay the minimum wait in ms, for a store that holds its replies back
  * @returns `undefined` if `callback` has already run

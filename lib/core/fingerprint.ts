@@ -24,8 +24,9 @@ export function checkFingerprint(fingerprint: unknown, callSite: string): unknow
 }
 
 /**
- * Returns the SHA-256 of plain data and `Temporal` values, ignoring the order of properties and entries. Other values
- * are refused, because their content may be hidden, as in `#private` fields.
+ * Returns the SHA-256 of plain data and `Temporal` values, ignoring the order of properties and of the entries of maps
+ * and sets. As in JSON, a property that is `undefined` counts as absent. Anything but plain data is refused: its
+ * content may be hidden, as in `#private` fields.
  *
  * @param replace returns what counts in place of a value, at any depth
  */

@@ -94,18 +94,20 @@ export interface AcquireRequest {
   /** The lease time in ms. */
   readonly ttl: number;
   /**
-   * Whether to queue until the key is granted or `signal` aborts. A store without a queue returns `acquired: false`
-   * instead. If `false`, the store makes one attempt and creates no queue entry.
+   * Whether to wait for the key. If `false`, the store makes one attempt and creates no queue entry. If `true`, it
+   * queues the request until it is granted or `signal` aborts. A store without a queue returns `acquired: false`
+   * instead, and the engine polls.
    */
   readonly wait: boolean;
   /** Aborts when no caller waits any more. `acquire()` should then settle promptly, and drop what it has not sent. */
   readonly signal: AbortSignal;
   /**
-   * Reports the status during the wait. Call it when the wait begins, so that a call with several keys gives up its
-   * later ones.
+   * Reports the status during the wait. The store must call it when the wait begins, so that a call with several keys
+   * gives up its later ones.
    *
-   * The last status decides whether a timeout is contention or an outage. The engine refreshes an old one shortly
-   * before the timeout, by an inspection or a poll, and takes 250 ms of silence for an outage.
+   * The last status decides whether a timeout is contention or an outage. Unless one has just arrived, the engine
+   * inspects or polls the key shortly before the timeout. If the store then stays silent for 250 ms, that counts as an
+   * outage.
    */
   onStatus(status: QueueStatus): void;
 }
@@ -273,8 +275,9 @@ export type RetryListener = (cause: unknown, options?: { readonly tentative?: bo
  * For each key, the engine runs one exclusive acquisition at a time; other modes can be concurrent. An expired lock
  * counts as absent in every method.
  *
- * Each request needs a timeout. Any error or malformed result counts as an outage. An error with `retryable: false`,
- * such as a wrong password, ends a wait or the start-up immediately.
+ * A store must apply a timeout to each request, so that no method hangs on a dead server. Any error or malformed result
+ * counts as an outage. An error with `retryable: false`, such as a wrong password, ends a wait or the start-up
+ * immediately.
  *
  * @experimental Its members are the API for store authors, and can change in any release. Passing a store of this
  * package to the module is stable.
@@ -359,8 +362,8 @@ export interface LockStore {
 
   /**
    * Gives an exclusive lock to a new owner, with a new lease and fencing token, ahead of any waiter. It must compare
-   * and replace the owner atomically. Unless it succeeds, the engine calls {@link abandon} for the new owner. A session
-   * store omits it, so `detach()` and `resume()` are refused.
+   * and replace the owner atomically, so that only one of two transfers succeeds. Unless it succeeds, the engine calls
+   * {@link abandon} for the new owner. A session store omits it, so `detach()` and `resume()` are refused.
    *
    * @returns the new owner's hold, or `undefined` if `from` has no live lease of the key
    */
@@ -375,7 +378,8 @@ export interface LockStore {
   /**
    * Removes the holders of a key, and grants it to the next waiter. Returns whether it has removed any.
    *
-   * @param owner the only holder to remove. Compare and remove atomically, or a late request can evict a successor.
+   * @param owner the only holder to remove, as {@link inspect} has reported it. Compare and remove atomically, or a
+   * late request can evict a successor.
    */
   forceRelease(key: string, owner?: string): Promise<boolean>;
 

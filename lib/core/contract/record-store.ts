@@ -29,9 +29,10 @@ export interface RecordWatch {
 
 /**
  * Stores idempotency records: the lease of a run in flight, or the result of a completed run. An expired record counts
- * as absent. Each method is atomic, and rejects if its outcome is unknown.
+ * as absent, even if it has not been deleted yet. Each method is atomic, and rejects if its outcome is unknown.
  *
- * Durations are whole milliseconds, up to several weeks. Keys are arbitrary strings, compared exactly by code unit.
+ * Durations are whole milliseconds, from 1 ms to several weeks. Keys are arbitrary strings, compared exactly by code
+ * unit.
  *
  * @experimental Its members are the API for store authors, and can change in any release. Passing a store of this
  * package to the module is stable.
@@ -62,7 +63,7 @@ export interface RecordStore {
   extend(key: string, owner: string, lockTtl: number): Promise<boolean>;
   /**
    * Returns a record as {@link acquire} would, but changes nothing. `IdempotencyService.inspect()` and `forget()` need
-   * this method and the next. It also saves a request for a key that is not canonical.
+   * this method and the next. It also saves a request in the first call for a key that is not canonical.
    */
   inspect?(key: string): Promise<Exclude<RecordState, { readonly state: 'acquired' }> | undefined>;
   /**

@@ -129,8 +129,8 @@ export class LockKeyError extends PlainLockError {
 }
 
 /**
- * A call timed out on a key that its own async call chain or its caller's transaction holds, or tried to upgrade a
- * shared lock.
+ * A call timed out on a key that its own async call chain or its caller's transaction holds, or a reentrant call tried
+ * to upgrade a shared lock.
  */
 export class LockReentrancyError extends PlainLockError {
   readonly code = LockErrorCode.Reentrancy;
@@ -172,8 +172,8 @@ export class LockShutdownError extends LockException {
 }
 
 /**
- * The resource rejected the fencing token, usually because a later holder has read it. Nothing was written. `detail`
- * gives the cause. HTTP status 409.
+ * The resource rejected the fencing token, usually because a later holder has read the resource. The other causes are a
+ * write without a `read()`, and a missing row. Nothing was written. HTTP status 409.
  */
 export class LockFencedError extends LockException {
   readonly code = LockErrorCode.Fenced;

@@ -75,7 +75,7 @@ export abstract class LockException extends HttpException implements LockError {
   }
 }
 
-/** The base class of programming errors. They have no status, so Nest logs them and responds with 500. */
+/** The base class of errors for a developer. They have no status, so Nest logs them and responds with 500. */
 export abstract class PlainLockError extends Error implements LockError {
   abstract readonly code: LockErrorCode;
   /** The key that the error concerns, if any. */

@@ -144,6 +144,7 @@ function contextOf(template: string, info: MethodInfo, parameters: Parameters, i
   };
 }
 
+/** Without the compiler's count, a method with hidden names is taken to have at least one parameter. */
 function parameterCount({ method, arity }: MethodInfo): number {
   if (arity !== undefined) return arity;
   const { names, isComplete } = declaredParameters(method);

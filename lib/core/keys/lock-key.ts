@@ -118,7 +118,8 @@ const COLON = 0x3a;
 
 /**
  * Creates an encoder for values that are followed by the literal `next`. It escapes `:` and the first character of
- * `next`, or `('x:y', 'z')` and `('x', 'y:z')` would give one key. `<` and `{` would look like a placeholder.
+ * `next`, or `('x:y', 'z')` and `('x', 'y:z')` would give one key. It also escapes `<` and `{`, which would look like a
+ * placeholder.
  */
 function valueEncoder(next: string): EncodeValue {
   const stop = (next.codePointAt(0) ?? COLON).toString(16);
@@ -179,13 +180,14 @@ function percentEscape(character: string): string {
 
 /**
  * Builds a key from a tagged template literal. ``lockKey`order:${id}` `` produces the same key as
- * `@DistributedLock('order:<id>')`. Values are validated and percent-escaped, so different values never collide.
+ * `@DistributedLock('order:<id>')`. Values are validated and escaped, so different values never collide. In a value,
+ * `:`, `%`, `<`, `{`, control characters and the character that follows it in the template are percent-escaped.
  *
- * In any key, UUIDs and runs of exactly 24 or 32 hexadecimal digits are locked in lower case. Put a `:` around such an
- * ID: directly after `cache`, the `e` would count as one of its digits.
+ * In any key, UUIDs and runs of exactly 24 or 32 hexadecimal digits are locked in lower case. Put a `:` before and
+ * after such an ID: directly after `cache`, the `e` would count as one of its digits.
  *
- * @throws LockKeyError if a value is empty, `NaN`, an unsafe integer or not a {@link KeyValue}, or if the key is
- * malformed or exceeds 2,048 characters
+ * @throws LockKeyError if a value is missing, empty, `NaN`, an unsafe integer or not a {@link KeyValue}, or if the key
+ * is malformed or exceeds 2,048 characters
  */
 export function lockKey(literals: TemplateStringsArray, ...values: readonly KeyValue[]): string {
   let build = tagBuilders.get(literals);

@@ -6,8 +6,8 @@ import { LockOptionsError } from '../errors/index.js';
 /**
  * A string such as `'500ms'` or `'1.5h'` (the format of `ms`), a `Temporal.Duration`, or a number of milliseconds.
  *
- * Other libraries take seconds, so a lifetime without a unit, such as a `ttl`, must be whole seconds, like `30_000`.
- * `retain` always needs a unit.
+ * Other libraries take seconds, so a lifetime without a unit, such as a `ttl`, must be whole seconds in milliseconds,
+ * like `30_000`. `retain` always needs a unit.
  */
 export type Duration =
   | number

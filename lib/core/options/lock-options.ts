@@ -28,8 +28,8 @@ export interface AcquireOptions {
    * The lease time: how long the lock remains after its process crashes. It does not limit the duration of the work. At
    * least 10 ms. Default 30 s, but 70 s on Redis Sentinel and Cluster, and 60 s on MongoDB.
    *
-   * On ZooKeeper, `sessionTimeout` applies instead. On etcd, give all calls for a key the same `ttl`: a caller that
-   * takes the place of one that has timed out inherits its `ttl`.
+   * On ZooKeeper, `sessionTimeout` applies after a crash. On etcd, give all calls for a key the same `ttl`: a caller
+   * that takes the place of one that has timed out inherits its `ttl`, which may be shorter.
    */
   readonly ttl?: Duration;
   /**
@@ -42,8 +42,8 @@ export interface AcquireOptions {
    * event handler. A call can exceed it while Redis waits for a replica, and by a tenth (up to 250 ms) if it has
    * several keys.
    *
-   * `0` makes one attempt. That can fail although no callback runs, while another call briefly holds the key on its way
-   * to several, or until the queue position of a call that has timed out is removed.
+   * `0` makes one attempt. It can fail although no callback runs: a call with several keys briefly takes those that are
+   * free, and a call that has timed out stays in the store's queue for a few round trips.
    */
   readonly wait?: Duration;
   /**
@@ -53,8 +53,8 @@ export interface AcquireOptions {
    */
   readonly maxHold?: Duration;
   /**
-   * The minimum time for which the key stays locked, even if it is released earlier. Must not exceed `maxHold`. Default
-   * 0.
+   * The minimum time for which the key stays locked after acquisition, even if it is released earlier. Must not exceed
+   * `maxHold`. Default 0.
    *
    * etcd and ZooKeeper free the key when the process stops, so they refuse it without `allowDataLoss: true`.
    */
@@ -72,7 +72,8 @@ export interface AcquireOptions {
    *
    * - `efficiency`: a rare overlap is acceptable, or is rejected by the resource.
    * - `correctness`: holders must never overlap. The store must survive a failover, issue fencing tokens and reach
-   *   other hosts, as etcd and ZooKeeper do. Any other fails the start-up, or the call that selects it.
+   *   other hosts, as etcd and ZooKeeper do. Any other fails the start-up if a decorator or the module sets this, and
+   *   otherwise the call.
    */
   readonly guarantee?: 'efficiency' | 'correctness';
   /**
@@ -84,15 +85,15 @@ export interface AcquireOptions {
    * Whether the lock ends with its own work. Otherwise, an exclusive lock lasts until the transaction around it ends,
    * so that the next holder sees its writes. Default `false`.
    *
-   * It also skips the check of the isolation level. Set it only if the lock protects nothing that the transaction reads
-   * or writes, or in tests that run in one transaction and roll it back.
+   * It also skips the checks of a lock in a transaction, such as that of the isolation level. Set it only if the lock
+   * protects nothing that the transaction reads or writes, or in tests that run in one transaction and roll it back.
    */
   readonly ignoreTransaction?: boolean;
   /**
-   * Whether the transaction may have a snapshot that is older than the lock, and so hides the previous holder's writes.
-   * Default `false`.
+   * Whether the transaction may have a snapshot that is older than the lock, and so can hide the previous holder's
+   * writes. The lock still lasts until the commit. Default `false`.
    *
-   * That is safe if it reads the protected data only with `FOR UPDATE`, or if all writers of that data are
+   * That is safe if the transaction reads the protected data only with `FOR UPDATE`, or if all writers of that data are
    * `SERIALIZABLE`.
    */
   readonly ignoreSnapshot?: boolean;
@@ -154,8 +155,8 @@ export interface LockOptions extends Omit<AcquireOptions, 'template'> {
    */
   readonly reentrant?: boolean;
   /**
-   * Whether to lock at all. With `false`, for tests and emergencies, the module needs no store, and `lock.fencingToken`
-   * throws. Default `true`.
+   * Whether to lock at all. `false` runs the callback without a lock, for tests and emergencies, and
+   * `lock.fencingToken` then throws. A module with `false` needs no store. Default `true`.
    */
   readonly enabled?: boolean;
 }

@@ -21,10 +21,12 @@ const RULES = {
  * `maxHold` and `renew: false` still apply.
  *
  * Wrap it around a transaction that the module does not follow, from its `BEGIN` to its `COMMIT`, but not around a
- * savepoint. On MySQL and MariaDB, use `READ COMMITTED`.
+ * savepoint, because each call counts as one transaction. On MySQL and MariaDB, use `READ COMMITTED`.
  *
- * An inner transaction, or code under `NOT_SUPPORTED`, cannot use the keys of the outer one. Its own stay locked until
- * the outer one ends.
+ * An inner transaction, or code under `NOT_SUPPORTED`, cannot use the keys of the outer one. Its own keys stay locked
+ * until the outer one ends.
+ *
+ * Do not await another process that needs one of the keys: it waits for your commit.
  *
  * @throws LockLostError after the commit, if a lock with `onLost: 'throw'` was lost too late for a rollback
  */

@@ -87,9 +87,9 @@ export class GracePeriod {
   }
 
   /**
-   * Waits for the current calls, but not for later ones, which never stop under steady load. It skips what only a later
-   * step of the shutdown may end: endless streams, and while the application is intact, manual locks and the calls
-   * behind either.
+   * Waits for the current calls, but not for later ones: under steady load, there always are some. It skips what only a
+   * later step of the shutdown may end: endless streams, and while the application is intact, manual locks and the
+   * calls behind either.
    */
   finishCalls(application: ApplicationState): ShutdownWait {
     const [start, waited, maxWait] = [systemClock.now(), this.#waited, this.#maxWait];

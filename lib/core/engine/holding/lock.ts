@@ -16,12 +16,14 @@ export interface Lock extends AsyncDisposable {
    * `fencedRow()` and `fencedKey()`. With several keys, it is the greatest of theirs. A reentrant call that locks a
    * further key can raise it, so a fenced write after such a call needs a new read.
    *
-   * @throws LockOptionsError if locking is disabled, or the store has no tokens, or none for several keys
+   * @throws LockOptionsError if locking is disabled, if the store has no tokens, or if its tokens are per key and the
+   * lock has several keys
    */
   readonly fencingToken: bigint;
   /**
-   * A signal that aborts with `LockLostError` when the lock is lost, with `LockShutdownError` after `shutdownTimeout`,
-   * and under `abortOnDisconnect` when the client leaves. It cannot fire while the event loop is blocked, so call
+   * A signal that aborts with `LockLostError` when the lock is lost, with `LockShutdownError` when it outlasts
+   * `shutdownTimeout` during a shutdown, and under `abortOnDisconnect` when the client leaves. To recognize a loss,
+   * test `isLockError(signal.reason, 'LOCK_LOST')`. The signal cannot fire while the event loop is blocked, so call
    * {@link throwIfLost} after long synchronous work.
    */
   readonly signal: AbortSignal;
@@ -38,8 +40,8 @@ export interface Lock extends AsyncDisposable {
    */
   throwIfLost(): void;
   /**
-   * Extends the lease once, to at least `duration` from now (default: its `ttl`). On a session store, it only extends
-   * the limit of `renew: false`.
+   * Extends the lease once, to at least `duration` from now (default: its `ttl`). Automatic renewal continues as
+   * before. On a session store, it only extends the limit of `renew: false`.
    *
    * @returns the new {@link remaining}. It is less than `duration` if `maxHold` ends sooner, or if an unconfirmed
    * shorter renewal may still arrive, in which case the lease is renewed in the background for `duration`.
@@ -57,7 +59,7 @@ export interface Lock extends AsyncDisposable {
   release(): Promise<boolean>;
   /**
    * Gives up the lock without freeing its keys, and returns a URL-safe handle with which `locks.resume()` can take it
-   * over once. The lock is no longer renewed, and neither `release()` nor a shutdown frees it.
+   * over once. The lock is no longer renewed, and neither `release()`, the end of the callback nor a shutdown frees it.
    *
    * @param ttl how long the keys stay taken. Default: the lock's `ttl`, or {@link remaining} if that is longer
    * @throws LockOptionsError for a shared, permit, reentered, leader or `minHold` lock, or a session store. The lock is

@@ -32,7 +32,8 @@ export class Watchdog {
       else due.push(lease);
     }
     for (const [backend, all] of Map.groupBy(due, ({ backend }) => backend)) {
-      // A batch ends with its slowest renewal, so a key that can contend with other holders gets its own.
+      // A batch ends with its slowest renewal, and a shared or permit key can contend with its other holders. Such a
+      // key therefore gets its own batch.
       const batches = Map.groupBy(all, ({ mode, storeHold }) => (mode.limit === 1 ? undefined : storeHold.key));
       for (const batch of batches.values()) Lease.renewAll(backend, batch);
     }

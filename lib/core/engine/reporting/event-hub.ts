@@ -37,6 +37,7 @@ export class EventHub<Events> {
     if (listeners === undefined) return;
     // A copy, because a listener that subscribes again would otherwise receive this event without end.
     for (const listener of [...listeners]) {
+      // An earlier listener may have unsubscribed it.
       if (!listeners.has(listener)) continue;
       try {
         // An async listener fails by rejecting, which the catch block does not see.

@@ -41,9 +41,9 @@ export interface IdempotencyEvents {
   /** The call's `signal`, the end of its request, a shutdown, or a lock or job decorator kept it from running. */
   cancelled: IdempotencyEventSubject;
   /**
-   * The operation may run twice for this key. Emitted at most once per call, and not by a process that crashes. The
-   * repeat then reports `takeover` if the store still has the expired lease: SQL stores and MongoDB keep it for at
-   * least ten minutes, but Redis does not.
+   * The operation may run twice for this key. Emitted at most once per call, and not by a process that crashes, or is
+   * killed while a route's client is still connected. The repeat then reports `takeover` if the store still has the
+   * expired lease: SQL stores and MongoDB keep it for at least ten minutes, but Redis does not.
    */
   possibleDuplicate: IdempotencyEventSubject & {
     /**

@@ -15,8 +15,8 @@ import { KeptKeys, type Keeper, type KeptKey } from './kept-key.js';
 const scopes = new AsyncContext<TransactionScope>('call');
 
 /**
- * The code that is part of a transaction. Background work inherits the async context, so a scope also ends, and its
- * code then belongs to the enclosing scope.
+ * The code that is part of a transaction. Background work inherits the async context, so the context alone cannot tell.
+ * A scope therefore ends, and its code then belongs to the enclosing scope.
  */
 export class TransactionScope {
   hasEnded = false;

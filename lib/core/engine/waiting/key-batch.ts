@@ -3,8 +3,8 @@ import { Waiter } from './waiter.js';
 /**
  * The waiters of one call for consecutive keys, which are requested together so that free keys take one round trip.
  *
- * When one key is blocked, the call gives up all later keys, so it cannot deadlock. It keeps its position in that key's
- * queue, so it cannot starve.
+ * When one key is blocked, the call gives up all later keys. It thus holds keys out of order only until the store
+ * replies, and cannot deadlock. It keeps its position in the blocked key's queue, so it cannot starve.
  */
 export class KeyBatch {
   readonly waiters: Waiter[] = [];

@@ -9,6 +9,7 @@ export class KeyQueues {
 
   constructor(private readonly context: EngineContext) {}
 
+  /** Must be called before the first use of a backend. */
   register(backend: Backend): void {
     const queues = new KeyMap<KeyQueue>();
     this.#byBackend.set(backend, queues);

@@ -32,6 +32,9 @@ interface Changes {
  * waiter is left. Otherwise an overloaded key would serve nobody, because each waiter reaches the head just before its
  * timeout, and would take its request with it.
  *
+ * Requests are sent in arrival order, and none for the waiters behind an exclusive one. A waiter therefore passes an
+ * earlier exclusive waiter only with the request of one that has given up.
+ *
  * The *modes* are exclusive, shared, and each number of permits. Single attempts (`wait: 0`) count as modes of their
  * own, unless they are exclusive.
  */
@@ -149,8 +152,9 @@ export class StoreRequests {
   }
 
   /**
-   * Returns the acquirer whose status applies to a waiter: the oldest with a reply in its mode, or in the barrier's if
-   * it has no request. Its own request would not do, because that changes whenever an earlier waiter leaves.
+   * Returns the acquirer whose status applies to a waiter: the oldest active one in its mode that has had a reply. A
+   * waiter without a request uses the barrier's mode. Its own request would not do, because that changes whenever an
+   * earlier waiter leaves.
    */
   statusSourceOf(waiter: Waiter): Acquirer | undefined {
     const served = this.requestOf(waiter) === undefined ? this.#barrier : waiter;

@@ -237,8 +237,8 @@ export class Waiter implements Queued<Waiter>, Activity {
   }
 
   /**
-   * Ends a wait at its timeout. An outstanding reply first gets time for a stall of the event loop, and again only if
-   * the store has replied since `deferredAt`.
+   * Ends a wait at its timeout. If a reply is outstanding, it first allows for a stall of the event loop. It does that
+   * again only if the store has replied since the last time (`deferredAt`), and a newer request is outstanding.
    */
   #timeOut(queue: WaiterQueue, deadline: number, deferredAt = -Infinity): void {
     const { clock } = this.context;
