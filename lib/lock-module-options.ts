@@ -45,22 +45,23 @@ export interface LockModuleOptions extends Omit<
   readonly defaultStore?: string;
   /**
    * Whether this module has no key in common with another `LockModule.forRoot()` of the application. Otherwise both
-   * must have the same stores. An application with `@LeaderElection()` can have only one module. Default `false`.
+   * must have the same stores. An application with `@LeaderElection()` can have only one `LockModule`. Default `false`.
    */
   readonly independent?: boolean;
   /**
    * How long the start-up retries a store that is unreachable or not ready. A wrong password, database or option is
-   * never retried. `0` makes one attempt, which can still take the store's `connectTimeout`. Default 30 s.
+   * never retried. `0` makes one attempt, which can still take the store's `connectTimeout`. Code that blocks the event
+   * loop for longer than that also fails an attempt. Default 30 s.
    */
   readonly startupTimeout?: Duration;
   /**
-   * Whether to open each store on first use, so that the application starts without it, as in a script that only
-   * generates Swagger. A wrong password is then noticed only at the first call. Default `false`.
+   * Whether to open each store on first use, so that the application starts even if a store is unreachable, as in a
+   * script that only generates Swagger. A wrong password is then noticed only at the first call. Default `false`.
    */
   readonly lazyConnect?: boolean;
   /**
-   * How long a call may wait for a key, and then hold it, during a shutdown. After that, a waiter fails with
-   * `LockShutdownError`, and a holder's `lock.signal` aborts. Default 8 s.
+   * How long a call may wait for a key, and how long it may hold one, once the shutdown has begun. After that, a waiter
+   * fails with `LockShutdownError`, and a holder's `lock.signal` aborts. Default 8 s.
    */
   readonly shutdownTimeout?: Duration;
   /**
@@ -75,15 +76,16 @@ export interface LockModuleOptions extends Omit<
    * @experimental It can change in any release.
    */
   readonly handOff?: {
-    /** The maximum number of further callers that one lease serves, from 0 to 1023. Default 100. */
+    /** The maximum number of further callers that one lease serves, from 0 (no hand-off) to 1023. Default 100. */
     readonly max?: number;
     /** The period after the store's grant in which a lease may be handed off. Default 25 ms. */
     readonly time?: Duration;
   };
   /**
-   * The default for the decorator's `abortOnDisconnect`. Unlike that option, it does not cancel the wait of a locked
-   * service, whose caller may already have done part of the work. It does not apply to the handlers of a microservice
-   * that have no interceptor. Default `false`.
+   * Whether a client's disconnect, or an interceptor's timeout, cancels a locked handler's wait, and aborts
+   * `lock.signal` of the handler and of the decorated methods that it calls. Unlike the decorator's option, it does not
+   * cancel the wait of a locked service, whose caller may already have done part of the work. It does not apply to the
+   * handlers of a microservice that have no interceptor. Default `false`.
    */
   readonly abortOnDisconnect?: boolean;
   /** The name of this process as a holder, in 1 to 200 characters. Default `<hostname>:<pid>`. */

@@ -223,11 +223,11 @@ export class LockService {
    * Releases a key, whoever holds it, and returns whether it was held. Use it only if you know that the holder is gone.
    *
    * A running holder learns of the loss by its next renewal. Until then, it can pass the lock to callers in its
-   * process, with stale fencing tokens. One that locks further keys can even receive a larger token than the new
-   * holder's, so compute a write from a fenced read.
+   * process, with stale fencing tokens. Such a caller that locks further keys can even receive a larger token than the
+   * new holder's, so compute a write from a fenced read.
    *
    * That process also keeps refusing calls with `wait: 0`, even if only a `minHold` is left, until about a second after
-   * the first such call.
+   * the first such call, or longer if more than 50 of its keys are contended.
    */
   async forceRelease(key: string, options?: { readonly store?: string }): Promise<boolean> {
     const checked = checkKey(key, 'forceRelease()');

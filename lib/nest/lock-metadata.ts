@@ -67,7 +67,8 @@ export function generatedHandlers(prototype: object | null, name: string | symbo
   const typesOf = (method: string | symbol): unknown => Reflect.getOwnMetadata('design:paramtypes', owner, method);
   const types = typesOf(name);
   const valueOf = (key: string | symbol): unknown => Reflect.getOwnPropertyDescriptor(owner, key)?.value;
-  // Generated routes also share that array with each other. Only their source is no handler, and precedes them.
+  // Generated routes also share that array with each other. Their source differs in two ways: it is not a handler
+  // itself, and it was defined before them.
   if (types === undefined || isHandler(valueOf(name))) return [];
   const keys = Reflect.ownKeys(owner);
   const laterKeys = keys.slice(keys.indexOf(name) + 1);

@@ -111,7 +111,8 @@ export function replaceMethod(
 export function keepIdentity(wrapper: Method, method: Method): Method {
   keepParameters(wrapper, method);
   wrappedMethods.set(wrapper, method);
-  // These include the marks of other decorators: Sentry would wrap an unmarked method again.
+  // Besides the name and the length, these are the marks of other decorators: Sentry would wrap an unmarked method
+  // again.
   for (const [property, descriptor] of propertiesOf(method)) {
     if (property === 'prototype' || property === 'arguments' || property === 'caller') continue;
     Object.defineProperty(wrapper, property, descriptor);

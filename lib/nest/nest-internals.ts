@@ -116,7 +116,10 @@ export function isGrpcHandler(handler: object): boolean {
   return grpcStreamingOf(handler) === 'no_stream';
 }
 
-/** Server streaming has the decorator and the call of a unary method, but Nest handles backpressure only for it. */
+/**
+ * A server-streaming method has the same decorator and call as a unary one, but Nest handles backpressure only for a
+ * stream.
+ */
 export function streamsGrpcResponses(call: EventEmitter): boolean {
   return call.listenerCount('drain') > 0;
 }

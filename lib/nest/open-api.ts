@@ -29,7 +29,10 @@ interface PluginMetadata {
   readonly responses?: readonly { readonly status: number; readonly description: string }[];
 }
 
-/** Adds a route's error statuses and idempotency header to the OpenAPI document, unless the application has. */
+/**
+ * Adds a route's error statuses and idempotency header to the OpenAPI document. Whatever the application documents
+ * itself takes precedence.
+ */
 export function describeRoute(
   prototype: object,
   name: string | symbol,

@@ -17,11 +17,13 @@ interface Alarm {
 
 /**
  * Creates a clock for `testLocks()` or `fakeLockService()`, so that the test decides when leases expire, waits time out
- * and renewals run. It affects neither `shutdownTimeout` nor the scheduled time of a job. For idempotency, use `{
- * ...testIdempotency(), clock, records: memoryRecords({ singleProcess: true, clock }) }`.
+ * and renewals run. It affects neither `shutdownTimeout` nor the scheduled time of a job.
  *
- * A runner's fake timers can be on too. With a real server, call `useRealTimers()` before `app.close()`. With Sinon or
- * `node:test`, import this package before you enable them, or `init()` hangs if there is a leader.
+ * For idempotency, use `{ ...testIdempotency(), clock, records: memoryRecords({ singleProcess: true, clock }) }`.
+ *
+ * A runner's fake timers can be on too. With a real server, call `useRealTimers()` before `app.close()`, because fake
+ * timers would time out its requests. With Sinon or `node:test`, import this package before you enable fake timers, or
+ * `init()` hangs if there is a leader.
  */
 export function manualClock(): ManualClock {
   let now = 0;

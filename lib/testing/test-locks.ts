@@ -26,8 +26,9 @@ export interface TestLocksOptions {
   /** The time source, such as a {@link manualClock}. Default: the monotonic clock of the process. */
   readonly clock?: Clock;
   /**
-   * The guarantees that the store reports. For `guarantee: 'correctness'`, pass `{ reach: 'network', survivesFailover:
-   * true }`. Default: those of a memory store.
+   * The guarantees that the store reports. Default: those of a memory store.
+   *
+   * To satisfy `guarantee: 'correctness'`, pass `{ reach: 'network', survivesFailover: true }`.
    */
   readonly guarantees?: Partial<StoreGuarantees>;
 }
@@ -62,7 +63,7 @@ export interface Rival extends Disposable {
 
 /** The options of a simulated outage. */
 export interface OutageOptions {
-  /** Whether calls retry until their `wait` ends, as in a real outage, or fail at once. Default `false`. */
+  /** Whether calls retry until their `wait` ends, as in a real outage, instead of failing at once. Default `false`. */
   readonly retry?: boolean;
 }
 
@@ -71,7 +72,7 @@ export interface OutageOptions {
  * separate processes.
  *
  * For named stores, create a `testLocks()` for each, with the same `clock`, and replace `store` in the options with
- * `stores: { default: locks.options.store, archive: archive.options.store }`.
+ * `stores: { default: locks.options.store, archive: archive.options.store }`. Each has its own `reset()`.
  */
 export function testLocks(options?: TestLocksOptions): TestLocks {
   return new TestLocks(options);
@@ -161,8 +162,8 @@ export class TestLocks {
 
   /**
    * Frees every key, even one kept by `minHold`, ends any outage and clears {@link taken}. Holders lose their locks,
-   * and waiting calls get theirs. A leader logs its loss and campaigns again, after an outage only a third of `ttl`
-   * later, so give a test of a leader its own application.
+   * and waiting calls get theirs. A leader logs its loss and campaigns again. After an outage, it first pauses for a
+   * third of its `ttl`, so give a test of a leader its own application.
    */
   reset(): void {
     const holds = [...this.#holds.values()];

@@ -31,8 +31,9 @@ export interface DistributedLockOptions<
    * The action when the key does not become free within `wait`: see {@link OnContended}. A function also receives the
    * method's arguments, with the instance as `this`, and its result replaces the method's. Default `throw`.
    *
-   * On a route with `@Res()` or `@Next()`, its result goes straight to `res.send()`, and `null` gives an empty
-   * response. If it returns nothing, the response object, a stream or a subscription, it must respond by itself.
+   * On a route with `@Res()` or `@Next()`, that result goes straight to `res.send()`, without interceptors, and `null`
+   * gives an empty response. If the function returns nothing, the response object, a stream or a subscription, it must
+   * respond by itself. With `skip`, or the module's function, the package responds unless the headers have been sent.
    */
   readonly onContended?: C | ((info: ContendedCall, ...args: A) => unknown);
   /**
@@ -57,7 +58,8 @@ export interface DistributedLockOptions<
   /**
    * Whether the returned Observable or async iterable is a feed that ends only when its subscriber leaves. Leaving then
    * cancels the wait or releases the lock at once, instead of after the work in flight, and a shutdown does not wait
-   * for the feed. Default: `true` with `@Sse()`, otherwise `false`.
+   * for the feed. A handler's interceptors are unsubscribed too, so a transaction interceptor might not commit.
+   * Default: `true` with `@Sse()`, otherwise `false`.
    */
   readonly endless?: boolean;
 }
@@ -117,8 +119,9 @@ const LOCKED = { promise: lockedPromise, observable: lockedObservable, asyncIter
  * The method does not run if the key is still held after `wait` (`LockContendedError`, 423), the store is unreachable
  * (`LockUnavailableError`, 503), or a placeholder has no valid value (`LockKeyError`, 400 on a route).
  *
- * @param key a template such as `'order:<orderId>'`, an array of templates, or a function of the method's arguments. A
- * placeholder reads a parameter (`<dto.id>`, `<0>`), the instance (`<this.tenant>`) or the request (`<ctx.user.id>`)
+ * @param key a template such as `'order:<orderId>'`, an array of templates (all or none are locked), or a function of
+ * the method's arguments. A placeholder reads a parameter (`<dto.id>`, `<0>`), the instance (`<this.tenant>`) or the
+ * request (`<ctx.user.id>`)
  * @experimental Only on methods that return an async iterable.
  */
 export function DistributedLock<A extends readonly unknown[], C extends 'throw' | 'skip' = 'throw'>(

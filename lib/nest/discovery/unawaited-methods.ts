@@ -47,7 +47,10 @@ const RULES: readonly Rule[] = [
   },
 ];
 
-/** Catching the lock's error instead would silently skip a method that may authenticate the client. */
+/**
+ * Refuses the decorators on the methods in {@link RULES}. Catching the lock's error instead would silently skip a
+ * method that may authenticate the client.
+ */
 export function refuseUnawaitedMethods(classes: readonly DecoratedClass[]): void {
   for (const owner of classes) {
     for (const method of owner.methods) {

@@ -68,8 +68,8 @@ export function unmetRequirement(prototype: object, name: string, method: object
 }
 
 /**
- * Puts the interceptor before each interceptor of a decorated handler, and before the handler. An outermost one alone
- * could not tell when an inner transaction has committed after a timeout in between.
+ * Puts the interceptor before each interceptor of a decorated handler, and before the handler. One at the outside would
+ * not suffice: after a timeout in between, it could not tell when the transaction further in has committed.
  *
  * Removes it from the message handlers that do not need it.
  */
@@ -84,7 +84,8 @@ export function positionInterceptors(
   if (prototype === null) return;
   restoreLockMetadata(prototype, name, method);
   const hasOtherInterceptors = [type, method].flatMap(interceptorsOf).some((each) => !isBoundByDecorator(each));
-  // The lock of `super` is kept only if an interceptor may commit, because the override cannot take it again.
+  // The lock of `super` is kept only if an interceptor may still commit, because the override cannot lock that key
+  // again while it is held.
   if (hasOtherInterceptors || hasGlobalInterceptors) adoptOverriddenLocks(prototype, name, method);
   // The record of `super` needs the request, to compare its caller and its content.
   const overridesRecord = !hasRecordLease(method) && !isEventHandler(method) && inheritsRecordLease(prototype, name);
@@ -136,7 +137,8 @@ function preceded(interceptor: NestInterceptor): NestInterceptor {
 }
 
 /**
- * A lock must cover a global interceptor's commit. A record must learn of its failure, which a route's response shows.
+ * A lock must cover a global interceptor's commit. A record must learn if that commit fails, which only a route can see
+ * in its response.
  */
 function coversGlobalInterceptors(context: ExecutionContext): boolean {
   const handler = context.getHandler();

@@ -50,7 +50,7 @@ export class LockScope {
     return this.lockIds.length > 0;
   }
 
-  /** If so, another inner scope would be a retry. */
+  /** Whether a scope has been opened in this one, so that another would be a retry. */
   get hasInner(): boolean {
     return this.#latestInner !== undefined;
   }
@@ -103,7 +103,7 @@ export class LockScope {
     }
   }
 
-  /** Passes the locks to the outer scope, or returns their release. Idempotent. */
+  /** Passes the locks to the outer scope, or releases them and returns the promise of that. Idempotent. */
   close(hasSucceeded: boolean): Promise<unknown> | undefined {
     this.#isClosed = true;
     const locks = this.#locks.splice(0);

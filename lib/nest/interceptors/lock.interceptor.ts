@@ -12,7 +12,8 @@ import { sendsEveryValue } from './transports.js';
 /**
  * Holds a handler's locks until its other interceptors have finished, so that a transaction commits under them. It also
  * provides the request for `<ctx.…>` keys and `abortOnDisconnect`, and converts a `LockException` for the handler's
- * transport, with `Retry-After`.
+ * transport, with `Retry-After`. For that conversion, a bundle must include `@nestjs/websockets` or
+ * `@nestjs/microservices`.
  *
  * `@DistributedLock` and `@Idempotent` bind it to their handler where needed. For a handler that calls a locked
  * service, use `@UseInterceptors()`, or the `interceptor` option of `LockModule`.

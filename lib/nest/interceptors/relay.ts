@@ -3,7 +3,10 @@ import { deferErrors } from '../../utils/deferred-errors.js';
 import { isThenable } from '../../utils/thenable.js';
 
 export interface RelayOptions {
-  /** When to unsubscribe from the source after the subscriber has left. That stops no query or commit in flight. */
+  /**
+   * When to unsubscribe from the source after the subscriber has left. An unsubscription stops no query or commit in
+   * flight, so work under a lock remains subscribed.
+   */
   readonly unsubscribe: 'immediately' | 'at-next-value' | 'never';
   /** Called when the subscriber leaves before the source has ended. */
   readonly onAbandoned?: () => void;

@@ -32,7 +32,7 @@ function onEnd(message: unknown): void {
 let applications = 0;
 let unbind: () => void;
 
-/** Returns a function that stops following, or the channel would keep the modules of each test file in memory. */
+/** Returns a function that unsubscribes. The channel would otherwise keep the modules of each test file in memory. */
 export function followPostgresJs(): () => void {
   if ((applications += 1) === 1) {
     asyncStart.subscribe(onEnd);

@@ -51,7 +51,8 @@ export interface StoreConformance {
   /**
    * Creates an unopened store, always on the same backend. Each represents one process; the suite opens and closes it.
    *
-   * @param timeout the command timeout to give the store, in ms
+   * @param timeout the command timeout to give the store, in ms: 2000 in a test that injects a fault, and otherwise
+   * 10000, both times `timeScale`
    */
   createStore(timeout: number): LockStore | Promise<LockStore>;
   /** The expected guarantees. The suite checks that the store both declares and meets them. */
