@@ -16,8 +16,9 @@ export interface FencedKeyOptions {
 }
 
 /**
- * A Redis key as one holder accesses it. Commands are given without the key, and with at most 7,998 arguments. Replies
- * and errors of the client pass through unchanged, so `HGETALL` returns a flat array.
+ * A Redis key as one holder accesses it. Commands are given without the key, and with at most 7,998 arguments. If you
+ * split one, a later holder can take over between its parts. Replies and errors of the client pass through unchanged,
+ * so `HGETALL` returns a flat array.
  */
 export interface FencedKey {
   /**
@@ -28,7 +29,8 @@ export interface FencedKey {
   read(command: string, ...args: (string | number)[]): Promise<unknown>;
   /**
    * Runs a command, such as `write('HSET', 'count', 7)`, if the stored token is still the holder's.
-   * @throws LockFencedError when a later holder has read the key, or the token is missing; nothing was written
+   * @throws LockFencedError when a later holder has read the key, or the token is missing, for example because it has
+   * expired or was evicted; nothing was written
    * @throws LockUnavailableError when the reply is not understood; the command may have run
    */
   write(command: string, ...args: (string | number)[]): Promise<unknown>;

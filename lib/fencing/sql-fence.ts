@@ -24,7 +24,8 @@ export interface FencedRow<Row extends object = Record<string, unknown>> {
   /**
    * Stores the holder's token in the row and reads `columns`. From then on, earlier holders cannot update the row.
    * Compute the update from this result.
-   * @returns `undefined` if the row is missing. Insert it, ignoring a duplicate key, and read it again
+   * @returns `undefined` if the row is missing, and so cannot store a token. Insert it with its initial values,
+   * ignoring a duplicate key, and read it again
    * @throws LockFencedError when a later holder has read the row
    */
   read<Column extends keyof Row & string>(columns: readonly Column[]): Promise<Pick<Row, Column> | undefined>;

@@ -47,14 +47,19 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   /**
    * How long a call may keep its key, including its wait for a `@DistributedLock()` and a handler's interceptors. The
    * callback is not interrupted, so **a repeat can then run it a second time**. A late result is recorded only if no
-   * repeat has taken the key.
+   * repeat has taken the key. A late call waits for a running repeat, but returns its own result after the longer of
+   * `wait` and `lockTtl`.
+   *
+   * It does not let an interceptor's `retry()` overtake a hung attempt of the same HTTP request, because both would
+   * write to one response. Decorate a service method for that.
    * @default Infinity
    */
   readonly maxHold?: Duration;
   /**
    * How long to wait for a call in flight (409) or an unavailable store (503). `0` makes a single attempt. Keep it
-   * above `lockTtl` plus the duration of the callback, so that a repeat outlasts a crash. Default: 10 s more than the
-   * default of `lockTtl`, and 5 min on an event handler.
+   * above `lockTtl` plus the duration of the callback, so that a repeat can take over from a crashed process. Such a
+   * repeat also waits for the earlier call's locks to expire, unless they have their own `wait`. Default: 10 s more
+   * than the default of `lockTtl`, and 5 min on an event handler.
    */
   readonly wait?: Duration;
   /**
@@ -65,8 +70,8 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   readonly maxWaiters?: number;
   /**
    * Plain data, such as the payload, that must equal the first call's. Otherwise the call fails with
-   * `IdempotencyMismatchError`. Class instances are refused, except `ObjectId`. The order of properties and of map and
-   * set entries is ignored, and so is a property that is `undefined`.
+   * `IdempotencyMismatchError`. Class instances other than `ObjectId` are refused, because their content may be hidden.
+   * The order of properties and of map and set entries is ignored, and so is a property that is `undefined`.
    */
   readonly fingerprint?: unknown;
   /** The name of the record store, if the module has several. @default 'default' */
@@ -75,13 +80,15 @@ export interface IdempotencyOptions<T = unknown> extends ResultCodec<T> {
   readonly signal?: AbortSignal;
   /**
    * Decides synchronously whether to record an outcome. If not, the next call runs the callback again. Outside HTTP,
-   * only Nest's built-in exceptions can be replayed. Default: successes, and under a `header()` key also 4xx responses
-   * other than 401, 408, 423, 425, 429 and 499.
+   * only Nest's built-in exceptions can be replayed, and after any other recorded error, repeats fail with 410. If it
+   * throws, or returns `undefined` or a promise, the default applies. Default: successes, and under a `header()` key
+   * also 4xx responses other than 401, 408, 423, 425, 429 and 499.
    */
   readonly storeIf?: (outcome: IdempotencyOutcome) => boolean;
   /**
    * Whether the call may run in its caller's transaction, although a rollback leaves its record. Set it for work that a
-   * rollback does not undo either, such as a charge.
+   * rollback does not undo either, such as a charge. A handler under a transaction interceptor does not need it,
+   * because its record waits for the commit.
    * @default false
    */
   readonly ignoreTransaction?: boolean;

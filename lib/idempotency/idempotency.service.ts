@@ -37,7 +37,7 @@ export class IdempotencyService {
    * @throws IdempotencyMismatchError if the key was used with another fingerprint
    * @throws IdempotencyNotReplayableError if the earlier result could not be stored or read
    * @throws LockUnavailableError if the store is unavailable; the callback has not run
-   * @throws LockOptionsError in an open transaction, or if `callback` returns a stream or reuses the key
+   * @throws LockOptionsError in an open transaction, or if `callback` returns a stream or runs its own key again
    */
   run<T>(key: string, callback: () => T | Promise<T>): Promise<T>;
   run<T>(key: string, options: IdempotencyOptions<T> | undefined, callback: () => T | Promise<T>): Promise<T>;

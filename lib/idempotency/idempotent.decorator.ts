@@ -37,7 +37,9 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
   readonly shared?: boolean;
   /**
    * Who may receive the result of a handler: the callers for whom this function of `<ctx>` returns the same ID, or with
-   * `'global'` everybody. Others receive 422. Default: the `scope` of the module, except on a message handler.
+   * `'global'` everybody who has the key. Others receive 422. A scope, key or fingerprint function that throws gives a
+   * route status 500, so check its input in a guard or a pipe. Default: the `scope` of the module, except on a message
+   * handler.
    */
   readonly scope?: IdempotencyScope | 'global';
   /**
@@ -50,8 +52,9 @@ export interface IdempotentOptions extends Omit<IdempotencyOptions, 'fingerprint
    */
   readonly fingerprint?: (...args: never[]) => unknown;
   /**
-   * Declares that the key is the ID of a provider's event. By default, the route then has no caller, compares no
-   * content, and records only successes. Verify the signature in a guard.
+   * Declares that the key is the ID of a provider's event. The route then has no caller, compares no content, and
+   * records only successes. A `scope`, `fingerprint` or `storeIf` on the decorator still applies, but those of the
+   * module do not. Verify the signature in a guard.
    * @default false
    */
   readonly webhook?: boolean;
@@ -98,7 +101,8 @@ export function Idempotent(key: false): MethodDecorator;
  * plain data unless `serialize` and `deserialize` are set. A handler replays only to the same `scope` with the same
  * content, and otherwise responds with 422.
  *
- * If the method throws, or the process crashes before the record is stored, the next call runs it again.
+ * If the method throws, or the process crashes before the record is stored, the next call runs it again. Under a
+ * {@link header} key, however, a final 4xx response is recorded.
  *
  * Place it above `@DistributedLock()` and `@Transactional()`. Calls fail with the errors of `IdempotencyService.run()`.
  *

@@ -39,10 +39,10 @@ export function lockInTransaction(
 ): Promise<TransactionHold & { readonly fencingToken: bigint }>;
 /**
  * Locks `key` until the caller's open transaction commits or rolls back. The lock is reentrant within the transaction.
- * It excludes only `lockInTransaction()` calls with the same `mode` and `table`.
+ * It excludes only `lockInTransaction()` calls with the same `mode`, and for row locks the same `table`.
  *
  * Await it before the transaction reads the protected data, and use `READ COMMITTED`, or a snapshot can hide the
- * previous holder's writes.
+ * previous holder's writes. PostgreSQL's higher levels are refused.
  *
  * @param tx a driver's connection after `BEGIN`, or an ORM's transaction, on PostgreSQL, MySQL or MariaDB
  * @param key a key, or a list, which is locked in sorted order

@@ -311,9 +311,9 @@ async function showCreateTable(lock: TransactionLock, session: MysqlSession, nam
 }
 
 /**
- * `SELECT … FOR UPDATE` would take a gap lock for a missing row, which blocks other inserts, and `INSERT IGNORE` only a
- * shared lock on an existing one. A transaction sees its own change, so the row stays unchanged until the snapshot has
- * been checked.
+ * `ON DUPLICATE KEY UPDATE` locks each row exclusively. `SELECT … FOR UPDATE` would take a gap lock for a missing row,
+ * which blocks other inserts, and `INSERT IGNORE` only a shared lock on an existing one. A transaction sees its own
+ * change, so the row stays unchanged until the snapshot has been checked.
  */
 function lockRowsStatement({ settings, keys }: TransactionLock, checksSnapshot: boolean): string {
   return (

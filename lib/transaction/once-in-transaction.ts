@@ -37,7 +37,10 @@ const OPTION_NAMES: readonly string[] = [
 const MAX_SIZE = rules.withDefault(DEFAULT_MAX_SIZE, rules.count(1));
 const DEFAULT_RETAIN_MS = 30 * 24 * 3_600_000;
 
-/** The options of `onceInTransaction()`. On SQLite, the connection's busy timeout replaces `wait`. */
+/**
+ * The options of `onceInTransaction()`. `wait` is how long a call waits for another transaction with the same key, and
+ * on SQLite the connection's busy timeout replaces it. `commandTimeout` covers only taking the lock.
+ */
 export interface OnceOptions<T = unknown>
   extends ResultCodec<T>, Pick<TransactionLockOptions, 'schema' | 'wait' | 'commandTimeout'> {
   /** How long the record is valid, at most 365 days. After that, the callback runs again. @default '30d' */
@@ -91,10 +94,11 @@ const enclosingCalls = new AsyncContext<
 
 /**
  * Runs `body` once per key, within the caller's open transaction, so that its writes and its record commit together. A
- * repeat waits for that commit and receives the result, which must be plain data unless `serialize` is set.
+ * repeat waits for that commit and receives the result, or `undefined` if that is neither plain data nor converted by
+ * `serialize`.
  *
- * Await it before the transaction reads the data that `body` depends on. After any error, roll back, unless it is
- * contention for `key` itself.
+ * Await it before the transaction reads the data that `body` depends on. Roll back after any error, even contention for
+ * a lock inside `body`, unless it is contention for `key` itself.
  *
  * @param tx as for `lockInTransaction()`, or a transaction of SQLite
  * @throws LockContendedError if the first transaction outlasts `wait`

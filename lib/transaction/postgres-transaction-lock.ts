@@ -173,7 +173,10 @@ $lock$`;
 const LIMIT_WAIT = `PERFORM set_config('lock_timeout', CASE WHEN deadline IS NULL THEN 0
       ELSE greatest(1, ceil(1000 * extract(epoch FROM deadline - clock_timestamp())))::int END::text, true);`;
 
-/** Locks two 32-bit integers from the key's SHA-256, which cannot collide with the usual single 64-bit keys. */
+/**
+ * Locks two 32-bit integers from the key's SHA-256. PostgreSQL keeps such pairs apart from the single 64-bit keys that
+ * other advisory locks usually use.
+ */
 const LOCK_ADVISORY = `${LIMIT_WAIT}
     PERFORM pg_advisory_xact_lock((wanted ->> 'high')::int, (wanted ->> 'low')::int);`;
 

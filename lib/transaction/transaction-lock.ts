@@ -19,7 +19,10 @@ export interface TransactionLockDialect {
    * @param name an SQL identifier that no other running call has, for its state in the session
    */
   acquire(lock: TransactionLock, name: string): Promise<bigint | undefined>;
-  /** Returns a string that is unique to the open transaction. It writes nothing, so it works on a read-only server. */
+  /**
+   * Returns a string that is the same throughout the open transaction, and differs for every other, even on the same
+   * connection. It writes nothing, so it works on a read-only server.
+   */
   identify(lock: TransactionLock): Promise<string>;
 }
 
@@ -90,8 +93,9 @@ export class TransactionLock {
    * Runs `work` after the earlier calls on the connection. They would release each other's savepoints, and pg
    * deprecates a query on a busy client.
    *
-   * A failure other than contention also fails the queued calls, which would continue in the transaction of the
-   * connection's next user. Calls that arrived after the first reply are spared, because they may come from that user.
+   * A failure other than contention also fails the queued calls: the transaction has ended or is about to, and they
+   * would continue in that of the connection's next user. Calls that arrived after the first reply are spared, because
+   * they may come from that user.
    */
   afterOthers<T>(work: () => Promise<T>): Promise<T> {
     const queue = this.#queue;
@@ -114,7 +118,10 @@ export class TransactionLock {
     return new LockContendedError({ key, waited: this.waited });
   }
 
-  /** On MySQL, returns the number of affected rows. `wait` is the time in ms for a lock. */
+  /**
+   * Runs a statement that returns no rows. On MySQL, it resolves to the number of affected rows.
+   * @param wait the time in ms for which the statement may wait for a lock
+   */
   async execute(text: string, wait = 0): Promise<unknown> {
     return await this.#bounded(this.session.execute(text), wait);
   }

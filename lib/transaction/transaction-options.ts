@@ -10,28 +10,30 @@ type TransactionLockMode = 'advisory' | 'row';
 export interface TransactionLockOptions {
   /**
    * How long to wait for the lock. `0` makes one attempt, and `Infinity` has no limit. MySQL rounds it up to whole
-   * seconds, at least one. Keep it shorter than any timeout of the transaction. On PostgreSQL, a shorter
-   * `statement_timeout` ends the wait earlier.
+   * seconds, so even `0` can take a second there. Keep it shorter than any timeout of the transaction. On PostgreSQL, a
+   * shorter `statement_timeout` ends the wait earlier.
    * @default '5s'
    */
   readonly wait?: Duration;
   /**
    * The locking mechanism. `'row'` needs the tables of the feature `'transaction'`. `'advisory'` needs PostgreSQL, and
-   * also works in a read-only transaction, but each key takes an entry of the server's limited lock table.
+   * also works in a read-only transaction on the primary, but each key takes an entry of the server's limited lock
+   * table. On PostgreSQL, both need `USAGE` on PL/pgSQL, which every role has by default.
    * @default 'advisory' on PostgreSQL, otherwise 'row'
    */
   readonly mode?: TransactionLockMode;
   /**
-   * Whether to issue a fencing token, for writes outside the database. It needs the migration for the feature
-   * `'transaction'`. Tokens follow the server's clock, so they also increase after a failover. On MySQL and MariaDB,
+   * Whether to issue a fencing token. Only writes outside the database need one, because the database rejects those of
+   * a transaction that has ended. It needs the migration for the feature `'transaction'`, and on PostgreSQL `UPDATE` on
+   * its sequence. Tokens follow the server's clock, so they also increase after a failover. On MySQL and MariaDB,
    * issuing one changes `LAST_INSERT_ID()`.
    * @default false
    */
   readonly fencing?: boolean;
   /**
    * Whether to skip the check of the snapshot. On MySQL and MariaDB, that is safe if the transaction takes all of its
-   * locks before its first read, or reads only with `FOR UPDATE`. On PostgreSQL, it is safe if it also updates each row
-   * that it reads under the lock, or if all writers of those rows are `SERIALIZABLE`.
+   * locks before its first read, or reads only with `FOR UPDATE`. On PostgreSQL, it is safe if the transaction also
+   * updates each row that it reads under the lock, or if all writers of those rows are `SERIALIZABLE`.
    * @default false
    */
   readonly ignoreSnapshot?: boolean;

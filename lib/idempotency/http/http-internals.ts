@@ -1,5 +1,6 @@
 // Reads and replaces responses of Express and Fastify, which have no public hook for one route. Only the objects of one
-// request are patched. The patches run after serialization, and before compression middleware and `onSend` hooks.
+// request are patched, so other routes pay nothing. The patches run after serialization, and before compression
+// middleware and `onSend` hooks, which run again for a replay.
 import { hasMethod, isObject } from '../../core/options/index.js';
 import { notReplayable, type NotReplayable, type StoredResponse } from '../records/outcome.js';
 

@@ -75,7 +75,7 @@ export const isInsideAnyHandler = (): boolean => handling.get() !== undefined;
 
 export const isInsideHandler = (response: HttpResponse): boolean => handling.get() === response;
 
-/** The response exists only after this function has returned. */
+/** Runs or replays a route handler. Its outcome is the response, which exists only after this function has returned. */
 export async function runRequest(
   runtime: IdempotencyRuntime,
   call: RouteCall,

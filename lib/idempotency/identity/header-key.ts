@@ -34,8 +34,9 @@ const RULES = {
 
 /**
  * Makes `@Idempotent()` on a route read its key from a request header, usually `Idempotency-Key`. A key has at most 255
- * printable ASCII characters, with or without double quotes. An invalid key receives 400, as does one like `undefined`,
- * `null` or the nil UUID. Reusing a key with another URL or body receives 422.
+ * printable ASCII characters, with or without double quotes, and at most 2,048 together with its route and scope. An
+ * invalid key receives 400, as does the value of an unset variable, such as `undefined`, `null` or the nil UUID.
+ * Reusing a key with another URL or body receives 422.
  *
  * A final 4xx response is recorded, because a client can retry with a new key. The sender of a webhook cannot, so give
  * such a route `webhook: true`.

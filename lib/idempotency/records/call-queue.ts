@@ -76,7 +76,10 @@ type Found = Exclude<RecordState, { readonly state: 'acquired' }> & {
 };
 
 export type Turn =
-  /** With a grant, the call holds the lease until `end` admits the next. `hasWaited` means for another process. */
+  /**
+   * A grant holds the lease until the call runs `end`, which admits the next call. `hasWaited` is true if it has waited
+   * for another process.
+   */
   (Grant & { readonly end: () => void; readonly hasWaited: boolean }) | Extract<Found, { readonly state: 'completed' }>;
 
 interface QueuedCall extends Activity {
