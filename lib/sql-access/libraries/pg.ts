@@ -18,7 +18,7 @@ export interface Pg {
 
 export function pg(db: unknown): Client | undefined {
   if (!has<Pg>(db, 'query', 'connect')) return undefined;
-  // Anything else counts as a Pool, even a mocked TypeORM QueryRunner.
+  // Whatever is not a Client counts as a Pool, even a mocked TypeORM QueryRunner.
   const isClient = 'connectionParameters' in db;
   const run = ({ sql, values, plain }: Statement) => db.query({ ...(plain && PG_PLAIN), text: sql, values });
   // In a pipeline, the replies to later statements can arrive in the same tick.

@@ -8,8 +8,8 @@ const TIME = 'timestamptz NOT NULL';
 const storage = 'fillfactor = 70';
 
 /**
- * VACUUM truncates an empty table under an exclusive lock. A standby replays that lock, and cancels the queries in its
- * way, such as those of `pg_dump`. A TOAST table does not inherit this parameter.
+ * Without these parameters, VACUUM would truncate an empty table under an exclusive lock. A standby replays that lock,
+ * and cancels the queries in its way, such as those of `pg_dump`. A TOAST table does not inherit the setting.
  */
 const NEVER_TRUNCATED = 'vacuum_truncate = false, toast.vacuum_truncate = false';
 

@@ -21,7 +21,7 @@ export interface SchemaOptions {
   /**
    * PostgreSQL and MySQL: an existing role that receives the privileges that the feature needs. On MySQL, `user` or
    * `user@host`. On PostgreSQL, `USAGE` on the schema is granted only if you set `schema`. To add a role, run the
-   * statements again.
+   * statements again with that role.
    */
   readonly grantTo?: string | undefined;
 }

@@ -27,8 +27,9 @@ export interface MongodbOptions {
   readonly database?: string | undefined;
   /**
    * The name of the collection. Processes share locks only in the same one. The start-up creates it, with a TTL index
-   * on `sweepAt` that deletes expired documents. Do not write to it in your own transactions: an open one delays other
-   * keys too.
+   * on `sweepAt` that deletes expired documents. Mongoose's `syncIndexes()` leaves that index alone. Dropping the
+   * collection loses all locks or records, and only the next start restores the index. Do not write to the collection
+   * in your own transactions: an open one delays other keys too.
    * @default 'distributed_lock' for locks, and 'idempotency_record' for records
    */
   readonly collection?: string | undefined;
@@ -37,7 +38,8 @@ export interface MongodbOptions {
    * it connects without TLS. `maxPoolSize` defaults to 20, and `maxIdleTimeMS` to 60,000.
    *
    * Here and in `url`, the store overrides read and write concerns, the read preference, retryable writes, timeouts,
-   * `minPoolSize` and the options for decoding BSON.
+   * `minPoolSize` and the options for decoding BSON. On a standalone server after 7.0, it waits for the journal, which
+   * the in-memory storage engine refuses.
    */
   readonly options?: object | undefined;
   /** The timeout of one command, including its replication, which can take 2 s after a failover. @default '5s' */

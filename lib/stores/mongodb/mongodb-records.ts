@@ -47,7 +47,7 @@ interface RecordDocument {
   readonly fingerprint: string;
   /** JSON, because BSON does not keep every value and property name. */
   readonly response: string | null;
-  /** The last owner that has replaced the expired lease of another. */
+  /** The last owner that has replaced the expired lease of another, and so reports a possible duplicate. */
   readonly takenOverBy?: string;
 }
 

@@ -38,7 +38,8 @@ const DEFAULT_COLLECTION = 'distributed_lock';
  * Creates a store that keeps exclusive locks in MongoDB.
  *
  * Waiters poll every 10 to 250 ms, and so does an idle leader candidate. One poll a second is a write. A free key is
- * reserved for the longest waiter, which loses its position if it stalls or crashes for one to two seconds.
+ * reserved for the longest waiter, which loses its position if it stalls for one to two seconds, so the store does not
+ * promise `fifo`. A crashed waiter can block a free key for as long.
  *
  * Through `mongos`, a retry can reach a router that has lost its shard, so calls can fail although other routers work.
  * The command-line tool needs only the role `read` to list and inspect locks.

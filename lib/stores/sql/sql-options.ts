@@ -30,7 +30,8 @@ export interface SqlServerOptions extends DataLossOptions {
   readonly table?: string | undefined;
   /**
    * Whether to create missing tables at start-up. If `false`, run `postgresSchema()` or `mysqlSchema()` in a migration.
-   * A running store recreates a dropped table only with `allowDataLoss`, or if `NODE_ENV` is `development` or `test`.
+   * If the table of locks or records is dropped later, calls fail until it exists again. A running store recreates it
+   * only with `allowDataLoss`, or if `NODE_ENV` is `development` or `test`.
    *
    * @default true
    */
@@ -52,8 +53,9 @@ export interface SqlServerOptions extends DataLossOptions {
    */
   readonly connectTimeout?: Duration | undefined;
   /**
-   * The size of the store's pool. One extra connection terminates statements that have timed out. Under overload,
-   * renewals go first, and excess calls fail with `LockUnavailableError`.
+   * The size of the store's pool. A lock needs a connection only while one of its statements runs. One extra connection
+   * terminates statements that have timed out. Under overload, renewals go first, and excess calls fail with
+   * `LockUnavailableError`.
    *
    * Connections close after two idle minutes at most, and the next call's login counts towards its `wait`. MySQL's
    * `Aborted_clients` and MariaDB's `Aborted connection` for such a close are harmless.
@@ -151,8 +153,8 @@ function refuseContradiction(
 }
 
 /**
- * An address that is present but empty would select the driver's default server. An omitted one may come from variables
- * such as `PGHOST`.
+ * Refuses an address that is present but empty, which would select the driver's default server. An omitted one may come
+ * from variables such as `PGHOST`.
  */
 function requireAddress(config: DriverConfig, name: string, callSite: string): void {
   const requireSet = (option: string): void => {

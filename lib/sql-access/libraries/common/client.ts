@@ -28,8 +28,9 @@ type Having<Method extends string> = Method extends unknown ? Record<Method, (..
 
 /**
  * A pool, connection or transaction of pg, mysql2, better-sqlite3, `node:sqlite`, TypeORM, Prisma 7, Drizzle, Knex,
- * Kysely, MikroORM or Sequelize, or an {@link SqlAdapter}. The proxy of `@InjectTransaction()` is accepted, and a MySQL
- * connection with `autocommit=0` counts as a transaction.
+ * Kysely, MikroORM or Sequelize, or an {@link SqlAdapter}. The proxy of nestjs-cls's `@InjectTransaction()` and the
+ * result of Kysely's `startTransaction()` are accepted, and a MySQL connection with `autocommit=0` counts as a
+ * transaction.
  *
  * Use a transaction object only within its callback. Afterwards, its connection may serve another transaction, which
  * cannot always be detected.
@@ -46,8 +47,8 @@ export type SqlClient =
 
 /**
  * An initialized TypeORM `DataSource`, a Drizzle database, a Knex instance, a `MikroORM` or its `EntityManager`, or a
- * `Sequelize`. A store connects to its primary with the same settings, `searchPath`, and `afterCreate` or
- * `afterConnect` hooks.
+ * `Sequelize`. A store connects with the same settings, and with replication, to the primary. It also applies
+ * `searchPath`, Knex's `afterCreate` and Sequelize's `afterConnect` hooks.
  *
  * The store refuses an object whose settings it cannot copy, such as Prisma, Kysely, or one that computes them in a
  * function. Pass `connection` or the driver's pool instead, and set `schema` to that of the library.

@@ -7,7 +7,7 @@ import type { Step } from './driver.js';
 /** The transaction in which a statement was sent. */
 export interface SeenTransaction {
   readonly id: string;
-  /** Whether it explicitly began with a level that keeps no snapshot. */
+  /** Whether it explicitly began with a level that keeps no snapshot. The session's default is not known. */
   readonly hasNoSnapshot: boolean;
   /** Whether a later statement has ended it, or rolled back to a savepoint. */
   isInterrupted(): boolean;

@@ -35,7 +35,7 @@ export const OWN_CONNECTION_OPTIONS = {
 } as const;
 
 const SUBSCRIBER_OPTIONS = {
-  // It causes an unhandled rejection if the connection closes in the meantime.
+  // ioredis's own resubscription causes an unhandled rejection if the connection closes in the meantime.
   autoResubscribe: false,
   // The test message proves readiness. Without permission for INFO, the check would warn at each reconnect.
   enableReadyCheck: false,

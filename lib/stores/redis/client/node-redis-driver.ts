@@ -129,7 +129,8 @@ export class NodeRedisDriver extends NodeRedisCommands implements RedisDriver {
 
   destroy(): void {
     this.#isDestroyed = true;
-    // node-redis cannot close a socket that is still connecting, and would go on using it.
+    // node-redis cannot close a socket that is still connecting, and would go on using it. Its connect timeout limits
+    // the wait.
     if (this.#isOpeningSocket) return;
     // Before version 6, destroy() throws if the client is already closed.
     if (this.client.isOpen) this.client.destroy();

@@ -147,7 +147,7 @@ export class RedlockNode {
   }
 
   renew(leases: readonly LeaseRequest[]): Promise<boolean[]> {
-    // The keys share no hash tag, so each needs its own call.
+    // The keys share no hash tag, so a server with hash slots needs a call for each.
     if (this.driver.clustered && leases.length > 1) return inChunks(leases, 1, (lease) => this.renew(lease));
     const keys = leases.map(({ key }) => key);
     const args = leases.flatMap(({ owner, ttl }) => [owner, wholeMs(ttl)]);

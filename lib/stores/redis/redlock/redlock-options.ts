@@ -32,7 +32,8 @@ export interface RedlockStoreOptions extends DataLossOptions {
    *
    * The store never calls the instance, because `redlock` 4 reports a held key and an outage alike. Its retry,
    * extension and drift settings and its listeners therefore have no effect: use `wait`, `pollInterval`, `renew` and
-   * the module's events. With clients of node-redis 4, pass `urls` and `prefix: ''` instead.
+   * the module's events. With clients of node-redis 4, pass `urls` and `prefix: ''` instead. A Cluster client or a
+   * custom acquire script is refused.
    */
   readonly redlock?: RedlockInstance | undefined;
   /** Additional options for the clients created from `urls`, such as `tls`, as for `redisStore()`. */
@@ -45,7 +46,8 @@ export interface RedlockStoreOptions extends DataLossOptions {
    */
   readonly prefix?: string | undefined;
   /**
-   * The timeout of one request to one node, also with `redlock`. Keep it well below the shortest `ttl`.
+   * The timeout of one request to one node, and so the longest that a failed node delays a request. It also applies
+   * with `redlock`. Keep it well below the shortest `ttl`.
    * @default '200ms'
    */
   readonly nodeTimeout?: Duration | undefined;

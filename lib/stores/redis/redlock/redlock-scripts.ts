@@ -22,7 +22,7 @@ const VALUE = /^([0-9a-f]{32})(?::(\d+)(?::(.*))?)?$/s;
 
 function seenVote(value: unknown, remaining: unknown): SeenVote {
   const text = textOf(value);
-  // The whole value of another library counts as the owner.
+  // Another library may have written the key in any format. Its whole value then counts as the owner.
   const [, owner = text, , label] = VALUE.exec(text) ?? [];
   const left = integerOf(remaining);
   return { owner, label: label || undefined, remaining: left >= 0 ? left : Infinity };

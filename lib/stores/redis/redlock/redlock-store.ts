@@ -44,7 +44,7 @@ const GUARANTEES: StoreGuarantees = Object.freeze({
 
 /** Shrinks by 1 ms with each retry, which favors those that have waited longer. */
 const NEW_WAITER_DELAY_MS = 3;
-/** The next poll limits it. */
+/** It needs no maximum, because the next poll limits the delay. */
 const SPLIT_BACKOFF = { initial: 10, max: Infinity };
 /** Lets other processes be notified of a release, and request their votes. */
 const MIN_YIELD_MS = 5;

@@ -1,6 +1,6 @@
 import { systemClock, type Timer } from '../../../core/contract/index.js';
 
-/** The oldest are dropped beyond this, and their votes expire. */
+/** Beyond this number, the oldest withdrawals are dropped, and their votes are left to expire. */
 const MAX_PENDING_WITHDRAWALS = 10_000;
 const WITHDRAWAL_BATCH_SIZE = 100;
 const WITHDRAWAL_RETRY_DELAY_MS = 250;

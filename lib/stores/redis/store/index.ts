@@ -21,8 +21,8 @@ export { redisRecords, type RedisRecordsOptions } from './redis-records.js';
  * {@link RedisStoreOptions.waitReplicas}); where it matters, have the resource check the fencing token. A server that
  * evicts keys, such as a cache, is refused unless `allowDataLoss` is set.
  *
- * In the user's ACL, only `list()` needs `+scan`, and only keys with shared locks or permits need
- * `+hgetall +hset +hdel +lpush`. Grant pub/sub to every process or to none.
+ * In the user's ACL, only `list()` needs `+scan`, and only keys with shared locks or permits need `+hgetall +hset +hdel
+ * +lpush`. Grant pub/sub to every process: if one lacks it, the others notice its releases only when they poll.
  *
  * @throws LockOptionsError if an option is missing, unknown or out of range
  */

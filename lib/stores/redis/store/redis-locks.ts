@@ -36,7 +36,7 @@ interface AcquireCall extends LeaseRequest {
 
 /** Typed wrappers around the lock scripts. */
 export class RedisLocks implements Releaser {
-  /** False until this process requests a shared lock or a permit. */
+  /** Until this process requests a shared lock or a permit, its clean-up can skip the shared holders. */
   #shares = false;
   readonly shared: Releaser = {
     release: (key, owner) => {

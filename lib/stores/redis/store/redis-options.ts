@@ -30,8 +30,9 @@ export interface RedisStoreOptions extends DataLossOptions {
    * `@nestjs-modules/ioredis`, inject `getRedisConnectionToken()`. With Keyv, pass `await keyvRedis.getClient()`.
    *
    * The store opens its own connections with the client's options, including its `keyPrefix` and its current
-   * credentials. It never connects, changes or closes the client. If the client is connected at start-up, one command
-   * checks that both use the same database. A later `select()` does not move the locks.
+   * credentials. In a cluster, it connects twice to each primary. It never connects, changes or closes the client. If
+   * the client is connected at start-up, one command checks that both use the same database. A later `select()` does
+   * not move the locks.
    *
    * The type also admits the Cluster and Sentinel clients of node-redis 5, for Keyv's sake, but they are refused.
    */
@@ -44,7 +45,8 @@ export interface RedisStoreOptions extends DataLossOptions {
   readonly url?: string | URL | undefined;
   /**
    * The address, as `{ host, port, family, username, password, db, tls }` in the format of ioredis, even with
-   * node-redis. Beside `url`, these add what it lacks, and must not contradict it.
+   * node-redis. Beside `url`, these add what it lacks, and must not contradict it. `port` defaults to 6379. `port` and
+   * `db` may be strings.
    *
    * Other options go to the installed client library. The store overrides those for reconnecting and command timeouts,
    * and refuses those that affect the server, the key names or the credentials.
@@ -70,14 +72,14 @@ export interface RedisStoreOptions extends DataLossOptions {
    */
   readonly commandTimeout?: Duration | undefined;
   /**
-   * How often a waiter polls, in case a notification was lost. Without pub/sub, it polls every 10 to 250 ms, and at
-   * least four times per `reservationTtl`.
+   * How often a waiter polls, in case a notification was lost. Without pub/sub, it polls every 10 to 250 ms, but the
+   * interval never exceeds this option, or a quarter of `reservationTtl`.
    * @default '1s'
    */
   readonly pollInterval?: Duration | undefined;
   /**
    * How long a released lock stays reserved for the next waiter, which then loses its turn. In a cluster or without
-   * pub/sub, a waiter that has just crashed delays the others by this time, plus up to one poll.
+   * pub/sub, each waiter that has just crashed delays the others by this time, plus up to one poll.
    * @default '1s'
    */
   readonly reservationTtl?: Duration | undefined;
@@ -88,7 +90,8 @@ export interface RedisStoreOptions extends DataLossOptions {
    * it.
    *
    * - By default, the store waits up to 500 ms for one replica, and goes on without it if it falls behind. A call whose
-   *   `wait` ends meanwhile gets up to 1.2 s more. Very short leases do not wait.
+   *   `wait` ends meanwhile gets up to 1.2 s more. Leases under 1 s or six round trips to the replica do not wait,
+   *   because they could expire meanwhile.
    * - With `{ count }`, that many must confirm within `timeout` (default `'100ms'`), or the call retries until its
    *   `wait` ends, and fails with `LockUnavailableError`. This needs `WAIT`, `CLIENT INFO` and, on a cluster client, no
    *   `keyPrefix`.

@@ -45,11 +45,11 @@ export type RedisRecordsOptions = Pick<
 
 /**
  * Creates a store for idempotency records in Redis. By default, a record is the hash `idempotency:record:KEY`. The
- * server needs an append-only file or a replica, unless `allowDataLoss` is set. One that has had a replica,
- * even for a backup with `redis-cli --rdb`, causes only a warning.
+ * server needs an append-only file or a replica, unless `allowDataLoss` is set. One that has had a replica, even for a
+ * backup with `redis-cli --rdb`, causes only a warning.
  *
- * A process starts at most 64 calls for HTTP clients, and 64 others, per primary and round trip. Further calls queue
- * for up to `wait`.
+ * A process starts at most 64 calls for HTTP clients, and 64 others, per primary and round trip, so that renewals are
+ * not held up. Further calls queue for up to `wait`, so keep that below the request's timeout.
  *
  * Redis deletes the record of a crashed call when its `lockTtl` ends, so its repeat emits no `possibleDuplicate`.
  *

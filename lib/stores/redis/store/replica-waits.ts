@@ -11,7 +11,7 @@ import type { WatchedNode } from '../client/watched-node.js';
 export const SERVER_TICK_MS = 100;
 /** A lease must outlast its own WAIT and the one ahead of it, and then those of its first renewal. */
 const MIN_WAITS_PER_TTL = 6;
-/** After a timeout, so that a replica that is always too slow delays few calls. */
+/** The pause after a timeout, so that a replica that is always too slow delays few calls. */
 const PAUSE = { initial: 1_000, max: 30_000 };
 const COUNT_INTERVAL_MS = 1_000;
 

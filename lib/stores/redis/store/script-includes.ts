@@ -42,7 +42,8 @@ end
  * Issues a fencing token: the server's time in µs, or the last token plus one if that is larger, so tokens do not
  * restart after a data loss. All keys depend on the counter, so an invalid value counts as lost, not as an error.
  *
- * Needs `serverTime`. Returns a string and a number, because Lua would format the number with an exponent.
+ * Needs `serverTime`. Returns the token as a string and as a number, because Lua would format the number with an
+ * exponent.
  */
 export const nextFence = `
 local function next_fence(counter)
@@ -274,8 +275,9 @@ end
 `;
 
 /**
- * A woken waiter has a reservation until it takes the lock. An unsubscribed one gets none. That is unknown in a cluster
- * or without pub/sub, where a dead waiter delays the queue until its reservation expires.
+ * A woken waiter has a reservation until it takes the lock. One whose process has unsubscribed gets none. A script
+ * cannot tell that in a cluster or without pub/sub, so there a dead waiter delays the queue until its reservation
+ * expires.
  */
 const reservations = `
 local NO_CHANNEL = '${NO_CHANNEL}'

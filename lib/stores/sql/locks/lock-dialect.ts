@@ -9,7 +9,8 @@ import type { HolderUpdate, Joiner, Renewals, Ticket } from './lock-table.js';
 export interface LockStatements {
   /**
    * `@id @key @owner @label @ttl`. Inserts the row or takes over an expired one, unless another owner has a live
-   * ticket, and returns a fencing token. The owner's own live row is granted again regardless of tickets.
+   * ticket, and returns a fencing token that exceeds those of all earlier holders. The owner's own live row is granted
+   * again regardless of tickets.
    */
   readonly acquire: Statement;
   /**
@@ -97,9 +98,9 @@ export interface LockDialect {
   wasLive(result: SqlResult): boolean;
   /** Removes the owner's ticket and row, without waiting for the row of another owner. */
   abandon(run: RunSql, owner: HashedOwner): Promise<void>;
-  /** Skips locked rows, as `unknown`. */
+  /** Extends only leases that are live and still have their owner. Skips locked rows, which count as `unknown`. */
   renew(run: RunSql, leases: readonly HashedLease[]): Promise<Renewals>;
-  /** Waits for a locked row. Needed where a refused acquisition also locks the row. */
+  /** Renews one lease, and waits for its row. Needed where a refused acquisition also locks the row. */
   renewWaiting?(run: RunSql, lease: HashedLease): Promise<boolean>;
 }
 

@@ -94,7 +94,10 @@ export interface LockTable extends Pick<
   enqueue(key: string, tickets: readonly Ticket[], ticketLife: number, priority: Priority): Promise<void>;
   /** Removes tickets, and wakes the next waiters if possible. */
   dequeue(key: string, owners: readonly string[], priority: Priority): Promise<void>;
-  /** Gives the live exclusive lock of `before` to `next`, regardless of the queue. Returns the new fencing token. */
+  /**
+   * Gives the live exclusive lock of `before` to `next`, regardless of the queue. Returns the new fencing token, or
+   * `undefined` if `before` does not hold the key.
+   */
   transfer(before: string, next: Acquisition): Promise<bigint | undefined>;
   /**
    * Adds all joiners or none, regardless of the queue, and wakes the next waiters if possible. The joiners must fit a

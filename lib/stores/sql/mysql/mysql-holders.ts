@@ -52,7 +52,7 @@ const UNEXPIRED_ENTRIES = `
   FROM JSON_TABLE(${LIST}, '$[*]' COLUMNS (place FOR ORDINALITY, entry JSON PATH '$')) AS listed
   WHERE IF(${KNOWN}, ${field(3)} > ${NOW_MS}, TRUE)`;
 const LIVE_ENTRIES = `${UNEXPIRED_ENTRIES} AND expires_at > ${NOW}`;
-/** The value of `@owners`: 35 characters for each. */
+/** Builds `@owners`. Each entry has 35 characters, because an owner token has 32. */
 const ownersOf = (owners: readonly HolderUpdate[]): string => owners.map(({ owner }) => `["${owner}"`).join('');
 /** The start of an entry, up to the times that the server adds. */
 const headOf = ({ owner, limit }: Joiner): string => `["${owner}",${limit},`;

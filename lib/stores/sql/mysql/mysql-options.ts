@@ -20,11 +20,11 @@ export interface MysqlStoreOptions extends SqlServerOptions {
   /**
    * A mysql2 3 pool, or an object of TypeORM, Drizzle, Knex, MikroORM or Sequelize. The store opens its own pool with
    * the same settings, current password and connect hooks, and never uses or closes yours. Register
-   * `pool.on('connection')` listeners before the application starts. A later `USE`, as for a tenant, does not affect
-   * the store.
+   * `pool.on('connection')` listeners before the application starts. The tables are in the pool's database, or else in
+   * the one that a listener selects. A later `USE` does not move them. The store needs `autocommit`.
    *
-   * MikroORM has its own copy of mysql2. If yours needs `allowPublicKeyRetrieval`, set it in `driverOptions` (in
-   * MikroORM 6, `driverOptions.connection`), because MikroORM ignores it in `clientUrl`.
+   * The store uses your mysql2, not MikroORM's copy. If it needs `allowPublicKeyRetrieval`, set that in `driverOptions`
+   * (in MikroORM 6, `driverOptions.connection`), because MikroORM ignores it in `clientUrl`.
    *
    * For a library on the driver `mariadb`, TLS checks the host name unless `ssl` has a `ca`, a `servername`, a
    * `checkServerIdentity` or `verifyIdentity: false`.
@@ -32,10 +32,10 @@ export interface MysqlStoreOptions extends SqlServerOptions {
   readonly pool?: MysqlPool | PoolOwner | undefined;
   /**
    * A URL such as `mysql://user:password@host:3306/database`, or the options of mysql2's `createPool()`. For a Unix
-   * socket, add `?socketPath=/path`.
+   * socket, add `?socketPath=/path`, which can also be spelled `socket` or `unix_socket`.
    *
-   * A URL takes the same TLS parameters as in `postgresStore()`, but certificate files are read only at start-up.
-   * `ssl=true` and `tls=true` leave the checks to the option `ssl`, if you also pass that.
+   * The parameters of a URL, also as `uri`, are checked and translated as in `postgresStore()`, but certificate files
+   * are read only at start-up. `ssl=true` and `tls=true` leave the checks to the option `ssl`, if you also pass that.
    */
   readonly connection?: string | URL | object | undefined;
   /**

@@ -16,7 +16,8 @@ export const leaseRow = (owner: string): string =>
  * lease follows. So the token is issued while the key is locked, and a waiting acquisition holds nothing that other
  * keys need. A placeholder may stay behind, so it expires in 1970: a clock that steps back cannot revive it.
  *
- * `expires_at` is assigned last, so the condition has the same value in MariaDB's SIMULTANEOUS_ASSIGNMENT mode.
+ * Each assignment sees the earlier ones, except in MariaDB's SIMULTANEOUS_ASSIGNMENT mode. `expires_at` is assigned
+ * last, so that the condition has the same value either way.
  *
  * @param rows all placeholders, and then all leases, because the server reserves every token at the first lease
  */

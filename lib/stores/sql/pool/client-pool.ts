@@ -30,7 +30,10 @@ const QUEUED_IDENTIFY_TIMEOUT_MS = 30_000;
 /** The system's default is two hours, but a NAT gateway may forget a connection after 4 minutes. */
 const KEEP_ALIVE_DELAY_MS = 10_000;
 
-/** Idle connections are also closed, because a proxy does not forward TCP keep-alives to a NAT gateway. */
+/**
+ * Idle connections are closed after this time. A proxy does not forward keep-alives, so a NAT gateway could still
+ * forget them.
+ */
 export const MAX_IDLE_MS = 120_000;
 
 /** Ends after the store's own timeout. Without one, pg would wait forever. */

@@ -114,7 +114,7 @@ export class ConnectionSlots {
       const queue = this.#queues[next];
       while (queue.head !== undefined && (isAvailable || this.host.hasIdle()) && this.tryTake(next)) {
         isAvailable = false;
-        // Without a reply, the slot came from an abandoned batch. Serving the oldest then discards all such batches.
+        // A batch whose callers have gone frees its slot without a reply. Serving the oldest then clears such batches.
         const isOverloaded = next === 'call' && hasReplied && this.#lastReplyAt - queue.head.since > OVERLOAD_MS;
         leave(queue, isOverloaded ? (queue.next() as SlotRequest) : queue.head).serve();
       }

@@ -114,7 +114,10 @@ function usableSchema(schema: unknown, address: string, callSite: string): strin
   );
 }
 
-/** Following the URL's schema would be wrong too, because running instances have their locks in `found`. */
+/**
+ * Refuses a URL that names another schema. Using that one would be wrong too, because running instances have their
+ * locks in `found`.
+ */
 function refuseIgnoredSchema({ schema, namedSchema }: PostgresSettings, found: string, callSite: string): void {
   if (schema !== undefined || namedSchema === undefined || namedSchema === found) return;
   const named = show(namedSchema);

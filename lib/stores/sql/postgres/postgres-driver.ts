@@ -98,7 +98,7 @@ export function createStream(source: PostgresSource): PostgresStream {
   return stream ? stream(options) : new Socket();
 }
 
-/** Such a hook may set the `search_path`. */
+/** A hook that runs on each new connection may set the `search_path`. */
 export function hasConnectHook(source: PostgresSource): boolean {
   const { onConnect, verify } = clientOptionsOf(source);
   return Boolean(onConnect ?? verify) || connectListeners(source, 'connect').length > 0;

@@ -28,11 +28,12 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    * A URL such as `postgres://user:password@host:5432/database`, or pg's pool options. For a Unix socket, write
    * `postgres://app:secret@/shop?host=/run/postgresql`.
    *
-   * Parameters that tune another client, such as `connection_limit`, are ignored, and unknown ones are refused. These
-   * are equivalent, here but not in a `pool`:
+   * The driver's parameters are passed on, those that tune another client, such as `connection_limit`, are ignored, and
+   * unknown ones are refused. The TLS parameters on each line are equivalent, whatever their case, except in the URL of
+   * a `pool`:
    *
    * - `sslmode=verify-full`, `ssl-mode=VERIFY_IDENTITY`, `sslaccept=strict`, `ssl=true`, `tls=true`,
-   *   `channel_binding=require`
+   *   `channel_binding=require` (which also enables channel binding)
    * - `sslmode=verify-ca`, `verifyServerCertificate=true`
    * - `sslmode=require` or `prefer`, `ssl-mode=REQUIRED` or `PREFERRED`, `useSSL=true`, `requireSSL=true`
    * - `sslmode=no-verify`, `sslaccept=accept_invalid_certs`, `tls=skip-verify`
@@ -43,16 +44,17 @@ export interface PostgresStoreOptions extends SqlServerOptions {
    */
   readonly connection?: string | URL | object | undefined;
   /**
-   * The name of the lock table and of its `NOTIFY` channel, and the prefix of related objects. It has at most 48
-   * characters. Processes must use the same name to exclude each other.
+   * The name of the lock table and of its `NOTIFY` channel, of at most 48 characters. Related objects are named
+   * `<table>_waiter`, `<table>_fence` and `<table>_next_token`. Processes must use the same name to exclude each other.
    *
    * @default 'distributed_lock'
    */
   readonly table?: string | undefined;
   /**
    * The schema of the tables, which must exist. By default, that of the ORM in `pool`, or else the first schema in the
-   * `search_path` that contains the tables, or else the first that exists. Required if the URL names another schema, as
-   * in `?schema=`, which pg ignores.
+   * `search_path` that contains the tables, or else the first that exists. The `search_path` is read once, at start-up,
+   * after the connect hooks. This option is required if the URL names another schema, as in `?schema=`, which pg
+   * ignores.
    */
   readonly schema?: string | undefined;
   /**

@@ -12,8 +12,8 @@ import { readPostgresOptions, type PostgresStoreOptions } from './postgres-optio
  * encoding other than `UTF8` and `SQL_ASCII`, the table has escapes such as `\u8ba2`.
  *
  * Grants and renewals wait for the disk, even with `synchronous_commit = off`. Most releases do not, so after a server
- * crash a key can stay held for up to another minute. If the server's clock steps back, a crashed waiter blocks its key
- * for that much longer.
+ * crash a key can stay held for up to another minute, but never gets two holders. If the server's clock steps back, a
+ * crashed waiter blocks its key for that much longer.
  *
  * @throws LockOptionsError when an option is invalid
  */

@@ -6,8 +6,8 @@ const BOOT_ID = '/proc/sys/kernel/random/boot_id';
 
 /**
  * Returns a clock that all processes of a host share, in ms since 1970. It starts from the wall clock after each boot,
- * and then follows the monotonic clock. Where boots cannot be told apart, it is the wall clock. Must be called within a
- * transaction.
+ * and then follows the monotonic clock. Where boots cannot be told apart, as outside Linux or in a container with its
+ * own boot id, it is the wall clock. Must be called within a transaction.
  *
  * @param volatile the tables that are emptied after a reboot, because the processes of their rows have ended
  */

@@ -27,7 +27,7 @@ export interface SqliteStoreOptions extends DataLossOptions {
    * Knex or MikroORM 6 on better-sqlite3. The store opens its own connection to the same file with the same driver.
    *
    * Locks are unavailable during the application's write transactions, so if those span an `await`, use `filename` with
-   * a separate file.
+   * a separate file. Do the same with Prisma, MikroORM 7 or the package `sqlite3`.
    */
   readonly database?: SqliteDatabase | PoolOwner | undefined;
   /**
@@ -51,7 +51,7 @@ export interface SqliteStoreOptions extends DataLossOptions {
   readonly createTable?: boolean | undefined;
   /**
    * The interval at which the first waiter polls. In a long wait, it grows to 500 ms. On Linux and macOS, changes to
-   * the write-ahead log wake waiters sooner.
+   * the write-ahead log wake waiters sooner, unless the file is not in WAL mode.
    *
    * @default '20ms'
    */
