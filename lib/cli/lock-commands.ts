@@ -83,8 +83,8 @@ async function list(
 }
 
 /**
- * Refuses a pattern, or a key with the store's prefix. Guessing the intended key could evict another holder, because
- * any text is a valid key.
+ * Explains why a key was not found, if it is a pattern or has the store's prefix. Guessing the intended key could evict
+ * another holder, because any text is a valid key.
  */
 async function refuseOtherSpelling(locks: LockService, command: string, typed: string): Promise<void> {
   refusePattern(command, typed, 'Find the keys with list, and pass one whole key.');

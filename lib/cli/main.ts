@@ -10,7 +10,10 @@ import { recordCommand } from './record-commands.js';
 import { recordsFromUrl, storeFromUrl } from './store-from-url.js';
 import { print } from './terminal.js';
 
-/** Returns the exit status: 0 for success, 1 if nothing was found or done, or the store failed, 2 for a usage error. */
+/**
+ * Returns the exit status: 0 for success, 1 if the lock or record is missing or was kept, or the store failed, and 2
+ * for a usage error.
+ */
 async function main(args: string[]): Promise<number> {
   const parsed = parseArguments(args);
   const { values } = parsed;

@@ -18,11 +18,12 @@ import { cronTick, cronTimetable, tickAt, type Due } from './timetable/tick.js';
 /** The options of both job decorators. On a method that has both, set them on either one. */
 export interface JobOptions {
   /**
-   * The job's key, which one of its decorators must set. Every instance needs the same spelling, even of a UUID.
+   * The job's key, which one of its decorators must set. Every instance needs the same spelling, even of a UUID. A
+   * second application on the store needs other keys, or its own prefix or table.
    *
-   * If a class is provided several times, add a property that is final after `onModuleInit()`, as in
-   * `'sync:<this.region>'`. An arrow function, which is called once, returns a key whose text only looks like a
-   * placeholder.
+   * If a class is provided several times, distinguish its instances with a property that is final after
+   * `onModuleInit()`, as in `'sync:<this.region>'`. If the key's text only looks like a placeholder, return it from an
+   * arrow function, which is called once.
    *
    * Jobs that have only `@WithoutOverlapping()` can share a key, and then never run at the same time.
    */
@@ -42,8 +43,10 @@ export interface OnOneInstanceOptions extends JobOptions {
    * How late a tick may still start. At least 1 s. Default: `'1m'`. Without `catchUp`, an instance that was frozen runs
    * only the latest tick. After an outage, a frequent job can start several ticks at once, in any order.
    *
-   * HTTP servers get a head start of 400 ms over workers and scripts, and of 800 ms over starting instances. A process
-   * without HTTP also leaves a durable job's backlog to them, for up to this long after its start.
+   * HTTP servers claim a tick at once. Workers and scripts wait 400 ms, or 50 ms if they ran the previous tick, and
+   * starting instances 800 ms. If a server asked for an `@Interval()`'s previous period, the others wait until this
+   * period ends. A new process without HTTP also leaves a durable job's backlog to the servers that had it, for
+   * `maxDelay`, or half of `catchUp` if that is less.
    */
   readonly maxDelay?: Duration;
   /**
@@ -59,6 +62,8 @@ export interface OnOneInstanceOptions extends JobOptions {
   /**
    * How many more times a tick runs, on any instance, if it throws or its process dies. A retry repeats the work of the
    * failed run, so make that idempotent with `currentTick().scheduledAt`. Default: 0.
+   *
+   * A tick whose success has reached the store never runs again, unless the store loses that write.
    */
   readonly retries?: number;
   /**
@@ -84,8 +89,9 @@ export interface RunJobOptions extends Omit<OnOneInstanceOptions, 'key'>, Omit<W
    * The `CronJob` that has just fired, or the scheduled time. It must be the same on every instance, so never pass the
    * current time. Default: the tick of the calling `@DispatchJobs()` method.
    *
-   * `catchUp` needs a `CronJob`. If that has not fired yet, a durable job runs only its backlog. Each firing blocks the
-   * event loop for some milliseconds, so let thousands of keys share one `CronJob`.
+   * `catchUp` needs a schedule, which a `Date` does not have. Give a `CronJob` a `timeZone`, which cannot be checked
+   * here. If it has not fired yet, a durable job runs only what earlier ticks have left. Each firing blocks the event
+   * loop for some milliseconds, so let thousands of keys share one `CronJob`.
    */
   readonly tick?: CronJobLike | Date;
   /** Whether to skip the tick during an earlier run. Required for `ttl` and `maxHold`. Default: `false`. */

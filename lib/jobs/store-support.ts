@@ -37,8 +37,8 @@ export function requireJobSupport(
 const checkedStores = new WeakSet<Backend>();
 
 /**
- * Checks whether a crash of the server would lose the progress of durable jobs: once for each store, or again if the
- * server did not reply.
+ * Rejects with `LockOptionsError` if a crash of the server would lose the progress of durable jobs, unless that is
+ * accepted. It checks once for each store, or again if the server did not reply.
  */
 export function checkDurability({ events }: LockEngine, backend: Backend): Promise<void> | undefined {
   if (checkedStores.has(backend)) return undefined;

@@ -42,7 +42,7 @@ class SystemTimer implements Timer {
   }
 }
 
-/** Timers run in the background context, whereas an awaited sleep keeps that of its caller. */
+/** Its timers run in the background context, whereas an awaited sleep keeps that of its caller. */
 export const systemClock: Clock = {
   now: () => performance.now(),
   after: (delay, callback, keepAlive = false) => inBackground(() => new SystemTimer(delay, callback, keepAlive)),

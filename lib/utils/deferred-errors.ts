@@ -1,5 +1,5 @@
-// A caller handles the errors of a result, such as a stream, once it receives it. An error during the release before
-// that would find no listener, and end the process.
+// A caller handles the errors of a result, such as a stream, once it receives it. While we keep the result back, as
+// during a release, such an error would find no listener, and end the process.
 import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers';
 import { types } from 'node:util';

@@ -31,6 +31,7 @@ export class DueQueue<T extends Due> {
     }
   }
 
+  /** Adds or reschedules an item. `Infinity` removes it. */
   set(item: T, dueAt: number): void {
     item.dueAt = dueAt;
     if (dueAt === Infinity) {

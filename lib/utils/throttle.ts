@@ -14,7 +14,7 @@ interface ThrottleOptions {
 
 const clients = new WeakMap<AbortSignal, () => boolean>();
 
-/** Ties a signal to a client, which can leave without aborting it, because its work must still be done. */
+/** Ties a signal to a client's call. The client can leave without aborting it, because the work must still be done. */
 export function attachClient(signal: AbortSignal, hasLeft: () => boolean): void {
   clients.set(signal, hasLeft);
 }
@@ -39,8 +39,8 @@ export class Throttle {
   ) {}
 
   /**
-   * Runs `request` when there is room, unless `signal` aborts or a request in flight fails. `weight` may exceed the
-   * remaining room, so that no request is too large.
+   * Runs `request` when there is room. Rejects without running it if `signal` aborts, or if a request in flight fails.
+   * `weight` may exceed the remaining room, so that no request is too large.
    */
   async run<T>(signal: AbortSignal | undefined, request: () => Promise<T>, weight = 1): Promise<T> {
     if (this.#inFlight < this.limit) this.#inFlight += weight;

@@ -19,7 +19,8 @@ interface RecordSourceRegistry {
 
 /**
  * Creates a provider that registers a record store with `@nestjs/idempotency`. It opens the store at start-up, with
- * retries for up to 30 s, and closes it at shutdown. Keys can have any length.
+ * retries for up to 30 s, and closes it at shutdown. Keys can have any length: one above 2,048 characters is stored as
+ * its start and its SHA-256.
  *
  * @param storage the class `IdempotencyStorage` of `@nestjs/idempotency`
  * @experimental It is tested against that package's store contract only, and can change in any release.

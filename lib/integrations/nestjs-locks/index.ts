@@ -17,6 +17,10 @@ interface LockSourceRegistry {
  * @param storage the class `LocksStorage` of `@nestjs/locks`
  * @throws LockOptionsError if the store lacks per-lock ttls or fencing tokens, as ZooKeeper and Redlock do
  * @experimental It is tested against that package's store contract only, and can change in any release.
+ * @example
+ * ```ts
+ * providers: [provideLockStore(LocksStorage, redisStore({ url: 'redis://localhost:6379' }))]
+ * ```
  */
 export function provideLockStore(
   storage: Type<LockSourceRegistry>,

@@ -22,7 +22,7 @@ const isTtl = rules.count(1, Infinity, ' (ms)');
 
 /** Allows for the time between extending a lock and reading its remaining validity. */
 const EXTEND_TOLERANCE_MS = 50;
-/** A session that was kept alive half a ttl ago then still has a full ttl left. */
+/** With this factor, a session that was last kept alive half a ttl ago still has a full ttl left. */
 const SESSION_TTL_FACTOR = 1.5;
 
 /**

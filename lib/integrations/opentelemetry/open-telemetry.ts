@@ -12,18 +12,21 @@ export interface OpenTelemetryOptions {
   /**
    * Whether to create spans for waits and holds, such as `lock.wait order:<orderId>`. Default `true`.
    *
-   * The outcome of `lock.wait` is `acquired`, `contended`, `unavailable`, or else `refused`, and that of `lock.hold` is
-   * `released` or `lost`. An outage or a loss sets `error.type` to `LOCK_UNAVAILABLE` or `LOCK_LOST`.
+   * The outcome of `lock.wait` is `acquired`, `contended`, `unavailable`, or `refused` for any other end, such as a
+   * cancellation or a shutdown. That of `lock.hold` is `released` or `lost`. An outage sets `error.type` to
+   * `LOCK_UNAVAILABLE`, with the code of its cause in the status message. A loss sets it to `LOCK_LOST`, and adds the
+   * event `lock.lost` with the reason.
    *
-   * The hold of `acquire()` is not the parent of later spans. The requests of a waiting call belong to the caller's
-   * trace, so call `campaign()` outside any span.
+   * Under a lock from `acquire()`, `lock.hold` is not the parent of your spans. The requests of a waiting call belong
+   * to the caller's trace, so call `campaign()` outside any span.
    */
   readonly spans?: boolean;
   /**
    * Whether to record metrics. Default `true`.
    *
-   * The outcome of a wait is `acquired`, `contended` or `unavailable`, and that of a hold is `released` or `lost`. The
-   * counters of failures start at zero with the first lock of a template, or the first call of an operation.
+   * The outcome of a wait is `acquired`, `contended` or `unavailable`, and that of a hold is `released` or `lost`. That
+   * of an idempotent call is the name of its event. The counters of failures start at zero with the first lock of a
+   * template, or the first call of an operation.
    */
   readonly metrics?: boolean;
   /** The tracer provider. Default: the global provider. */

@@ -3,7 +3,7 @@ import type { Clock } from '../../utils/clock.js';
 import { Throttle } from '../../utils/throttle.js';
 import type { DurableCall } from './durable-call.js';
 
-/** Without a schedule, each call may have its own callback, so many are kept. */
+/** Without a schedule, a call may have a callback for its own tick only, so far more calls are kept waiting. */
 const MAX_WAITING_DATES = 100;
 
 /** Thousands of jobs can be due at once. In batches, their objects die before the garbage collector moves them. */

@@ -23,6 +23,7 @@ export interface Control {
   readonly paused?: number | undefined;
   /** The number of failure slots that may be in use. */
   readonly slots: number;
+  /** Set while a listed failure has a `rerun`. */
   readonly rerun?: true | undefined;
 }
 
@@ -30,6 +31,7 @@ export interface Failure {
   readonly tick: number;
   readonly attempt: number;
   readonly state: 'failed' | 'expired';
+  /** `running` also remains after a crash, which only the job's lock reveals. */
   readonly rerun?: 'requested' | 'running' | undefined;
   readonly instance: string;
   readonly error: string;

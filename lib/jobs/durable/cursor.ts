@@ -22,8 +22,8 @@ export interface Cursor {
   /** When the retry is due. While `running`, the last heartbeat, if a retry could expire. */
   readonly retryAt?: number | undefined;
   /**
-   * The oldest tick that has yet to start. If it were derived from `tick`, a changed schedule would catch up on ticks
-   * that it never had.
+   * The oldest tick that has yet to start, if the schedule is known. If it were derived from `tick`, a changed schedule
+   * would catch up on ticks that it never had.
    */
   readonly next?: number | undefined;
   readonly window?: number | undefined;

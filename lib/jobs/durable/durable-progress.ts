@@ -33,6 +33,7 @@ export interface DurableRequest<T> {
   readonly timetable: Timetable | undefined;
   /** Ticks after this time have requests of their own. */
   readonly horizon: number;
+  /** When the ticks of a new job begin to count. Default: now. */
   readonly since?: number | undefined;
   /** Whether the job's timer has been stopped since the request. */
   readonly isStopped: () => boolean;

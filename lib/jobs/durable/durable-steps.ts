@@ -28,6 +28,7 @@ export class DurableSteps<T> {
     private readonly isInterrupted: () => boolean,
   ) {}
 
+  /** Returns `false` if it did not get the lock. */
   take(found: Version<Cursor>, step: Exclude<Step, { action: 'end' }>): Promise<boolean> {
     [this.hasRun, this.succeeded] = [false, undefined];
     return underJobLock(this.progress, 0, (lock) => {

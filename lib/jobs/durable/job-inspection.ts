@@ -19,7 +19,7 @@ export interface JobProgress extends Pick<Cursor, 'tick' | 'attempt' | 'instance
 
 /** The ticks that wait for a run or a retry. */
 interface Backlog {
-  /** The oldest tick. With no `ticks`, it is older than `catchUp`, and later ones may wait. */
+  /** The oldest tick. If `ticks` is 0, it is older than `catchUp`, and it is unknown whether later ones wait. */
   readonly since: number | null;
   readonly ticks: number;
   readonly isExact: boolean;

@@ -23,12 +23,12 @@ import { takeScheduledRun } from './scheduler.js';
  * - `@Interval()`: at most one run per period, counted from the epoch.
  * - `@Timeout()`: at most one run within `maxDelay + maxClockSkew`.
  *
- * Only the scheduler claims ticks. Any other call, including `fireOnTick()`, needs no claim. Runs can overlap, unless
- * the job has {@link WithoutOverlapping} or is durable (`catchUp` or `retries`). A durable run holds the lock
- * `<key>:durable-run`.
+ * Only the scheduler claims ticks. Any other call, including `fireOnTick()`, runs on the instance that makes it. Runs
+ * can overlap, unless the job has {@link WithoutOverlapping} or is durable (`catchUp` or `retries`). A durable run
+ * holds the lock `<key>:durable-run`, which `locks.current()` returns.
  *
- * The order of the decorators does not matter, and overriding methods inherit this one. An unnamed schedule is
- * registered as `Class.method (1)`.
+ * Decorator order does not matter, and overriding methods inherit this decorator. An unnamed schedule is registered as
+ * `Class.method (1)`.
  *
  * @param options the options, or only the key
  * @throws LockOptionsError, LockKeyError when the class is defined or the application starts

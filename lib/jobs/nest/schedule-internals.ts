@@ -38,7 +38,10 @@ interface ScheduleExplorer {
   lookupSchedulers: (instance: object, name: string) => void;
 }
 
-/** Any key suffices, so that a job with unknown metadata fails the start-up instead of counting as unscheduled. */
+/**
+ * One metadata key suffices, so that a job whose other metadata has changed fails the start-up instead of counting as
+ * unscheduled.
+ */
 export function isScheduled(method: object): boolean {
   return [TYPE, NAME, CRON_OPTIONS, ...Object.values(TIMER_OPTIONS)].some((key) => Reflect.hasMetadata(key, method));
 }

@@ -49,7 +49,8 @@ export function interceptScheduler(
   onScheduled: (method: ScheduledMethod) => void,
 ): SchedulerState {
   const counts = new Map<string, number>();
-  // The scheduler drops or refuses a duplicate name. Another schedule may have this one, so all are numbered.
+  // The scheduler drops or refuses a duplicate name. Classes can share a name, and the application may have given
+  // `Class.method` to another schedule, so even the first is numbered.
   const numbered = (name: string): string => {
     const count = (counts.get(name) ?? 0) + 1;
     counts.set(name, count);

@@ -18,7 +18,7 @@ export interface Schedule {
   readonly timetable: Timetable | undefined;
   readonly isRunning: boolean;
   readonly isDelayed: boolean;
-  /** The time zone of this process, if instances on UTC would have other ticks. */
+  /** The time zone of this process, if instances on UTC would have other ticks. It is known once the timer exists. */
   readonly implicitZone: string | undefined;
   /** Runs a call by the scheduler. The tick is `undefined` if the application has triggered it. */
   fire(run: (tick: Tick | undefined) => unknown): unknown;

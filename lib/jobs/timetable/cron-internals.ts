@@ -41,7 +41,10 @@ const MINUTE_MS = 60_000;
  */
 const searchResults = new WeakMap<object, Map<string, number>>();
 
-/** Returns the last scheduled time at or before `now`. `cron` can fire late, but not early. */
+/**
+ * Returns the last scheduled time at or before `now`. `cron` can fire late, but not early, because it checks the wall
+ * clock and sets its timer again.
+ */
 export function previousCronTime(job: Pick<CronJobLike, 'cronTime'>, now: number): number {
   return search(job, now, 'previous');
 }

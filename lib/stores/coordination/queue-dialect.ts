@@ -46,7 +46,7 @@ export interface QueueDialect<S extends LiveSession = LiveSession, C = unknown> 
 
   /** Returns a live session that lasts `ttl` ms without a keep-alive. */
   session(ttl: number): Promise<S>;
-  /** Appends an entry, or finds the owner's existing one. An entry from an earlier session is never reused. */
+  /** Appends an entry, or finds the owner's existing one. An entry from an earlier session is removed, never reused. */
   enter(session: S, request: EntryRequest): Promise<Entered>;
   /** Returns `first` only if the server has confirmed that no blocking entry remains. */
   poll(session: S, request: EntryRequest, entry: Entry): Promise<QueuePosition>;

@@ -5,6 +5,7 @@ import { parseJson } from '../../utils/parse-json.js';
 export const MAX_STORED_KEY_LENGTH = 1_000;
 
 export interface Entry {
+  /** The entry's name on the server. It is unique only among the existing entries. */
   readonly id: string;
   /** The revision that created the entry, which is greater than that of every earlier entry. */
   readonly fence: bigint;

@@ -87,6 +87,7 @@ export class EtcdEntries {
 
   leave(owner: string): Promise<boolean> {
     const state = this.sessions.stateOf(owner);
+    // Without a state, the owner has never sent a request, or etcd has ended its session.
     return state ? this.#remove(state) : Promise.resolve(false);
   }
 

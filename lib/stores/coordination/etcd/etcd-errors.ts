@@ -49,6 +49,7 @@ export class MalformedReplyError extends Error {
   }
 }
 
+/** `transient`: a retry may succeed. `maybeApplied`: the request may have been applied, or may still be. */
 export function failureOf(error: unknown): { readonly transient: boolean; readonly maybeApplied: boolean } {
   if (error instanceof MalformedReplyError) return { transient: false, maybeApplied: true };
   if (isStaleLogin(error)) return { transient: true, maybeApplied: false };

@@ -14,8 +14,8 @@ export interface EtcdAuth {
 }
 
 /**
- * The shared auth token for one member. The login of etcd3 never replaces a silent connection, and logs in again for
- * each call that finds the token expired.
+ * The shared auth token for one member. It replaces the login of etcd3, which keeps a connection that has gone silent,
+ * and logs in again for each call that finds the token expired.
  */
 export class EtcdLogin {
   #token: string | undefined;

@@ -30,8 +30,8 @@ export class EtcdNames {
   }
 
   /**
-   * The range of all queues. Hexadecimal hashes sort before `sessions`. A longer prefix, such as `app/billing` below
-   * `app`, can lie within it.
+   * The range of all queues. Hexadecimal hashes sort before `sessions`, so it excludes the session markers. A longer
+   * prefix, such as `app/billing` below `app`, can lie within it.
    */
   get all(): KeyRange {
     return { start: Buffer.from(`${this.prefix}/0`), end: Buffer.from(`${this.prefix}/g`) };

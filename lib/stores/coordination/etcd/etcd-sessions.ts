@@ -102,7 +102,7 @@ export class EtcdSessions {
       stopListening();
       // etcd may have ended the sessions of other processes too, and they may notice it later.
       if (session.endedByEtcd) this.#notBefore = systemClock.now() + SESSION_END_NOTICE_MS;
-      // Waiters need not wait for a revoked lease to expire.
+      // Revoke the lease, so that waiters do not have to wait for it to expire.
       if (!this.#closed) void this.#revoke(session.lease).then(() => this.#existing.delete(session));
     });
     return session;
@@ -121,9 +121,9 @@ export class EtcdSessions {
       session.raiseEpoch(marked.reply.header.revision);
       return this.#keep(session);
     } catch (error) {
-      // The lease has no entries, so it can be left to expire.
+      // The lease has no entries, so it can be left to expire if this fails.
       void this.#revoke(lease, MAX_UNUSED_REVOKE_ATTEMPTS);
-      // The lease exists, but the reply with its granted ttl was lost.
+      // The lease exists, but the reply with its granted ttl was lost, so start over with a new one.
       if (isLeaseTaken(error)) return this.#grant(seconds);
       throw error;
     }

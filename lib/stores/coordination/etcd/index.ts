@@ -11,14 +11,15 @@ export type { EtcdClause } from './etcd-dialect.js';
 export type EtcdLockStore = GuardingLockStore<EtcdClause>;
 
 /**
- * Creates a store that keeps locks in etcd. Waiters are served in arrival order, and a lock survives the loss of any
- * minority of members. The fencing token is the entry's create revision.
+ * Creates a store that keeps locks in etcd. Waiters are served in arrival order. The fencing token is the entry's
+ * create revision. `forceRelease()` notifies the holder, but one whose entry you delete manually finds out only at its
+ * next renewal.
  *
- * Locks with the same `ttl` share a lease, which the process keeps alive, so `lock.extend()` is useful only with
- * `renew: false`.
+ * The process keeps its leases alive, so `lock.extend()` is useful only with `renew: false`.
  *
- * A process sends up to 64 acquisitions at a time, and queues the rest, mostly newest first. Lock in the main thread: a
- * worker thread that blocks while idle, as Piscina's do, can delay the waiters behind it for 30 s.
+ * A process sends up to 64 acquisitions at a time, and queues the rest, mostly newest first. If one in flight fails,
+ * the queued ones fail with it, unsent. Lock in the main thread: a worker thread that blocks while idle, as Piscina's
+ * do, can delay the waiters behind it for 30 s.
  *
  * @throws LockOptionsError if an option is missing, unknown or out of range
  */

@@ -29,6 +29,7 @@ export function codeOf(error: unknown): number | undefined {
   return typeof code === 'number' ? code : undefined;
 }
 
+/** Whether the request that failed with `error` may have been applied, or may still be. */
 export function isUnknown(error: unknown): boolean {
   const code = codeOf(error);
   return code === undefined || code > API_ERROR;

@@ -6,6 +6,7 @@ import { codeOf, unlessGone, ZK } from './zookeeper-errors.js';
 import { isKeyNode, keyNode } from './zookeeper-names.js';
 import { MODE, type ZookeeperRequests } from './zookeeper-requests.js';
 
+/** The nodes of this many recently used keys are kept, so that they need not be recreated. */
 const MAX_KEPT_NODES = 1_000;
 
 /**

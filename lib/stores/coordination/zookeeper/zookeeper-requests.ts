@@ -50,7 +50,7 @@ export class ZookeeperRequests {
     return this.#send((done) => client.create(path, Buffer.alloc(0), this.settings.acl, mode, done));
   }
 
-  /** Reads a queue in arrival order. The server may lag behind the leader, but not behind this client. */
+  /** Reads a queue in arrival order. The server may lag behind the leader, but not behind what this client has seen. */
   async queue(parent: string): Promise<EntryName[]> {
     const entries = (await this.children(parent)).map(parseEntryName);
     if (entries.every(hasSequence)) return entries.sort((a, b) => a.sequence - b.sequence);
@@ -94,7 +94,7 @@ export class ZookeeperRequests {
 
   /**
    * Sends a no-op write, which passes through the leader and a quorum. Its reply proves that the session is alive, and
-   * that later reads are at least as recent. `sync` guarantees less, and the library lacks it.
+   * that later reads on this connection are at least as recent. `sync` guarantees less, and the library lacks it.
    */
   async barrier(timeout = this.settings.commandTimeout): Promise<void> {
     try {

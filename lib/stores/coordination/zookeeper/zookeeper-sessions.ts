@@ -25,7 +25,7 @@ const HANDSHAKE_TIMEOUT = 1 / 6;
 const FIRST_HANDSHAKE_TIMEOUT = 1 / 3;
 const HANDSHAKE_POLL_MS = 50;
 
-/** A follower reports its sessions to the leader twice per tick. */
+/** A follower reports its sessions to the leader twice per tick, so it has done so after this fraction of one. */
 const REPORT_DELAY_TICKS = 0.55;
 const DEFAULT_TICK_MS = 3_000;
 
@@ -37,7 +37,7 @@ export interface SessionListener {
   sessionAlive(): void;
 }
 
-/** The sessions of a store, one at a time. */
+/** The sessions of a store, one at a time. An expired session needs a new client. */
 export class ZookeeperSessions {
   readonly address: string;
   listener!: SessionListener;
@@ -94,7 +94,7 @@ export class ZookeeperSessions {
       } catch (error) {
         if (codeOf(error) !== ZK.connectionLoss || performance.now() > end) throw error;
       }
-      // The client can fail requests at once while it still reports being connected.
+      // The client can fail requests at once while it still reports being connected. The delay lets it notice.
       await sleep(systemClock, READ_RETRY_DELAY_MS);
     }
   }
@@ -153,8 +153,8 @@ export class ZookeeperSession extends LiveSession {
  * more write, it has been received. Each round is thus two writes, and proves that the session was alive when the
  * previous round began.
  *
- * A handshake restarts the session timeout too, but a deposed leader accepts handshakes until `syncLimit` has passed.
- * It therefore counts only when a write on the same connection is confirmed.
+ * A handshake restarts the session timeout too, but involves no quorum: a deposed leader accepts handshakes until
+ * `syncLimit` has passed. It therefore counts only when a write on the same connection is confirmed.
  */
 class SessionKeeper implements ConnectionListener {
   current: ZookeeperSession | undefined;
@@ -198,8 +198,8 @@ class SessionKeeper implements ConnectionListener {
   }
 
   /**
-   * Returns the delay of the next round. The follower's report counts from now and not from `sentAt`, because the
-   * server may have received the request only a moment ago.
+   * Returns the delay of the next round, when a request that was sent at `sentAt` has just been confirmed. The time for
+   * the follower's report counts from now, because the server may have received the request only a moment ago.
    */
   #delayAfter(sentAt: number): number {
     // By default, a session lasts at least two ticks.
