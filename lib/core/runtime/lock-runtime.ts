@@ -41,6 +41,8 @@ type CallControls = LockControls & Pick<BodyCall<unknown>, 'signal' | 'bodySigna
  * Like every provider, it has no `#private` members, which cannot be read through the Proxy of an instrumentation.
  */
 export class LockRuntime {
+  /** The elections that this process has joined, for the inspector. */
+  readonly elections = new Map<string, { readonly key: string; readonly store: string }>();
   /** Decorators pass the same frozen options to every call, so they are validated once. */
   private readonly resolved = new WeakMap<LockOptions, ResolvedLockOptions>();
 

@@ -8,6 +8,8 @@ import { decodeLabel, encodeLabel, type Place } from './stored-format.js';
 /** No job key starts with a placeholder, so these prefixes match no claim or cursor. */
 export const CONTROL_PREFIX = `${CLAIM_PREFIX}<control>:`;
 const FAILURE_PREFIX = `${CLAIM_PREFIX}<failure>:`;
+/** The claim whose owner token is the secret with which the inspector hashes hidden keys. */
+export const INSPECTOR_KEY = `${CLAIM_PREFIX}<inspector>`;
 
 export const MAX_FAILURES = 50;
 const MAX_ERROR_LENGTH = 300;
@@ -49,7 +51,7 @@ export const LAST_REQUEST: Place<object> = {
 };
 
 export const isControlKey = (key: string): boolean =>
-  [CONTROL_PREFIX, FAILURE_PREFIX, LAST_REQUEST.key].some((prefix) => key.startsWith(prefix));
+  [CONTROL_PREFIX, FAILURE_PREFIX, LAST_REQUEST.key, INSPECTOR_KEY].some((prefix) => key.startsWith(prefix));
 
 const CONTROL: Omit<Place<Control>, 'key'> = {
   encode: (control) => encodeLabel(control, ''),
