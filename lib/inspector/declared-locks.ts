@@ -1,27 +1,19 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import { DiscoveryService, MetadataScanner } from '@nestjs/core';
 import type { LockEventSubject } from '../core/engine/reporting/lock-events.js';
-import { canonicalKey } from '../core/keys/index.js';
 import { runKey } from '../jobs/durable/cursor.js';
 import { Job } from '../jobs/nest/job.js';
 import { LockService } from '../lock.service.js';
 import { decoratedClasses } from '../nest/discovery/decorated-classes.js';
-import type { Election } from '../nest/leaders/leader-election.decorator.js';
 import { locksOf } from '../nest/lock-metadata.js';
 import { RunOnce } from '../nest/run-once.js';
 import { literalsOf, Templates } from './templates.js';
 
-/** Each election costs a request to the store on every refresh. */
-const MAX_ELECTIONS = 100;
-
-/** Collects the key templates and elections that the application declares. */
+/** Collects the key templates that the application declares. */
 @Injectable()
 export class DeclaredLocks implements OnModuleInit {
   /** The names that may be shown while keys are hidden. */
   readonly templates = new Templates();
-  readonly elections = new Map<string, Election>();
-  /** Whether elections started by `campaign()` were left out of {@link elections}. */
-  moreElections = false;
 
   constructor(
     @Inject(DiscoveryService) private readonly discovery: DiscoveryService,
@@ -32,7 +24,7 @@ export class DeclaredLocks implements OnModuleInit {
   @RunOnce()
   onModuleInit(): void {
     for (const { type, election, methods } of decoratedClasses(this.discovery, this.scanner)) {
-      if (election !== undefined) this.addElection(election);
+      if (election !== undefined) this.templates.add(election.key);
       for (const { name, method } of methods) {
         for (const { template, durable } of Job.allOf(type.prototype, name)) {
           this.templates.add(template);
@@ -42,8 +34,7 @@ export class DeclaredLocks implements OnModuleInit {
           [options.template ?? []].flat().forEach((each) => this.templates.add(each));
       }
     }
-    // Elections and templates that no decorator declares are discovered from events.
-    this.locks.on('leadershipAcquired', ({ key, store }) => this.addCampaign({ key, store }));
+    // Templates that no decorator declares are discovered from events.
     for (const event of ['acquired', 'contended'] as const) {
       this.locks.on(event, (about) => {
         const template = this.publicTemplate(about);
@@ -59,16 +50,5 @@ export class DeclaredLocks implements OnModuleInit {
   publicTemplate({ key, template }: LockEventSubject): string | undefined {
     if (template === undefined || this.templates.has(template)) return template;
     return literalsOf(template).length > 1 && !key.includes(template) ? template : undefined;
-  }
-
-  private addCampaign(election: Election): void {
-    if (this.elections.has(election.key)) return;
-    if (this.elections.size < MAX_ELECTIONS) this.elections.set(election.key, election);
-    else this.moreElections = true;
-  }
-
-  private addElection(election: Election): void {
-    this.elections.set(canonicalKey(election.key), election);
-    this.templates.add(election.key);
   }
 }

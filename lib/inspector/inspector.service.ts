@@ -3,6 +3,7 @@ import type { ListedKey } from '../core/contract/index.js';
 import type { Backend } from '../core/engine/backend/backend.js';
 import { codeOf, isLockError, LockErrorCode } from '../core/errors/index.js';
 import { canonicalKey, CLAIM_PREFIX, searchAsTyped, typeable, withoutWildcard } from '../core/keys/index.js';
+import { MAX_LISTED_ELECTIONS } from '../core/runtime/campaign.js';
 import { runKey } from '../jobs/durable/cursor.js';
 import { progressOf } from '../jobs/durable/job-inspection.js';
 import { listJobs, OperatedJob, type JobStatus } from '../jobs/job-operations.js';
@@ -94,7 +95,7 @@ export class InspectorService {
     const { stores } = this;
     const keys = this.settings.showKeys;
     const recent = this.events.recent();
-    const moreLeaders = this.declared.moreElections;
+    const moreLeaders = this.locks.runtime.elections.size > MAX_LISTED_ELECTIONS;
     const unknown = Array.isArray(jobs) ? jobs.length - this.history.list().length : 0;
     const moreJobs = this.history.isTruncated || unknown >= MAX_TROUBLED_JOBS;
     return { instance, keys, stores, age, locks, leaders, moreLeaders, jobs, moreJobs, minutes: MINUTES, recent };
@@ -175,10 +176,12 @@ export class InspectorService {
   }
 
   private leaders(): Promise<ShownLeader[]> {
-    const leaders = [...this.declared.elections.values()].map(async ({ key, store }) => {
-      const name = this.settings.showKeys || this.declared.templates.has(key) ? key : `hidden ${hashOf(key)}`;
-      return { name, holder: await this.holder(key, store) };
-    });
+    const leaders = [...this.locks.runtime.elections.values()]
+      .slice(0, MAX_LISTED_ELECTIONS)
+      .map(async ({ key, store }) => {
+        const name = this.settings.showKeys || this.declared.templates.has(key) ? key : `hidden ${hashOf(key)}`;
+        return { name, holder: await this.holder(key, store) };
+      });
     return Promise.all(leaders);
   }
 

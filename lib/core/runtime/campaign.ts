@@ -4,7 +4,7 @@ import type { LockCall } from '../engine/calls/lock-request.js';
 import { tokenOf, type Lock } from '../engine/holding/lock.js';
 import type { LockEngine } from '../engine/lock-engine.js';
 import { LockLostError } from '../errors/index.js';
-import { checkKey } from '../keys/index.js';
+import { canonicalKey, checkKey } from '../keys/index.js';
 import { ACQUIRE_OPTION_NAMES, resolveOptions, UNTIL_RELEASED, type AcquireOptions } from '../options/index.js';
 import type { LockRuntime } from './lock-runtime.js';
 
@@ -27,6 +27,9 @@ const CAMPAIGN_DEFAULTS = {
   ignoreTransaction: true,
 };
 
+/** Each election costs the inspector a request on every refresh. One more is kept, to show that there are more. */
+export const MAX_LISTED_ELECTIONS = 100;
+
 /** The validated participation of this process in one election. */
 export class Campaign {
   readonly call: LockCall;
@@ -40,6 +43,9 @@ export class Campaign {
     this.call = runtime.manualCall(checkKey(key, callSite), options, callSite);
     this.#engine = runtime.engine;
     this.#template = given?.template ?? key;
+    const { elections } = runtime;
+    const store = this.call.backend.name;
+    if (elections.size <= MAX_LISTED_ELECTIONS) elections.getOrInsert(`${store}\n${canonicalKey(key)}`, { key, store });
   }
 
   /** The lease time of a term, in ms. */
