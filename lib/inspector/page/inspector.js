@@ -12,6 +12,8 @@ const MIN_REFRESH_INTERVAL_MS = 2_000;
 const find = byId('find');
 const pause = byId('pause');
 const query = { order: 'age', page: 0 };
+/** The store from before a reload, until the page has the list of stores. */
+let savedStore;
 let timer;
 let latest = 0;
 /** The request that the rows belong to, and the time at which the store was read. */
@@ -32,7 +34,16 @@ const jobDialog = new JobDialog(onDone);
 
 function currentRequest() {
   const { store, prefix } = find.elements;
-  return { ...query, prefix: prefix.value, ...(store.value && { store: store.value }) };
+  return { ...query, prefix: prefix.value, store: store.value || savedStore };
+}
+
+/** The search can be a hidden key, so it is kept for this tab only. A URL would reach the history and access logs. */
+function withSession(use) {
+  try {
+    use(sessionStorage, location.pathname);
+  } catch {
+    // The browser has disabled the storage.
+  }
 }
 
 /** Cancels the next refresh, and discards the response to one in flight. */
@@ -47,6 +58,11 @@ async function refresh() {
   const request = currentRequest();
   const response = await send('state', request);
   if (number !== latest) return;
+  // A deploy may have removed the store.
+  if (response.isRefused && savedStore !== undefined) {
+    savedStore = undefined;
+    return refresh();
+  }
   change(() => {
     try {
       show(response, request);
@@ -104,6 +120,8 @@ function showStores(stores) {
   byId('stores').hidden = stores.length < 2;
   if (select.options.length > 0) return;
   select.append(...stores.map(({ name, backend }) => make('option', { value: name }, `${name} (${backend})`)));
+  select.value = savedStore ?? stores[0].name;
+  savedStore = undefined;
 }
 
 function markOrder() {
@@ -117,6 +135,7 @@ function markOrder() {
 find.addEventListener('submit', (event) => event.preventDefault());
 find.addEventListener('input', ({ target }) => {
   query.page = 0;
+  withSession((storage, name) => storage.setItem(name, JSON.stringify(currentRequest())));
   cancelRefresh();
   timer = setTimeout(refresh, 200);
   if (target !== find.elements.store) return;
@@ -149,5 +168,8 @@ pause.addEventListener('click', () => {
 document.addEventListener('visibilitychange', () => document.hidden || isPaused() || refresh());
 setInterval(showStatus, 1_000);
 
+withSession((storage, name) => {
+  ({ store: savedStore, prefix: find.elements.prefix.value = '' } = JSON.parse(storage.getItem(name)) ?? {});
+});
 markOrder();
 void refresh();
