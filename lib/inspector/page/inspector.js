@@ -1,7 +1,7 @@
 import { byId, keepingFocus, make, write } from './dom.js';
 import { JobDialog } from './job-dialog.js';
 import { showJobs } from './jobs.js';
-import { clearLocks, markStale, showLocks } from './locks.js';
+import { clearLocks, showLocks } from './locks.js';
 import { ReleaseDialog } from './release.js';
 import { send } from './request.js';
 import { showLeaders, showRecent } from './side.js';
@@ -69,6 +69,7 @@ async function refresh() {
     } catch {
       problem = 'The response was not understood. After a deploy, reload the page.';
       clear();
+      markStale('section');
     }
     showStatus();
   });
@@ -78,6 +79,7 @@ async function refresh() {
 }
 
 function show({ body: state, problem: failure }, request) {
+  for (const section of document.querySelectorAll('.stale')) section.classList.remove('stale');
   if (state?.locks) showSide(state);
   if (state?.locks?.rows) {
     problem = undefined;
@@ -87,9 +89,16 @@ function show({ body: state, problem: failure }, request) {
     shown = { request: JSON.stringify(currentRequest()), readAt: Date.now() - state.age };
   } else {
     problem = state?.locks ? `The store is not responding (${state.locks.unavailable}).` : failure;
-    if (shown?.request === JSON.stringify(request)) markStale();
-    else clear();
+    if (shown?.request !== JSON.stringify(request)) clear();
+    markStale(state?.locks ? '#held' : 'section');
   }
+}
+
+/** Marks panels as what was last known. Rendering a row enables its buttons again. */
+function markStale(selector) {
+  for (const section of document.querySelectorAll(selector)) section.classList.add('stale');
+  for (const button of document.querySelectorAll('.stale :is(td, li) button')) button.disabled = true;
+  byId('empty').hidden = true;
 }
 
 function clear() {

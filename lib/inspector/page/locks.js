@@ -15,7 +15,6 @@ const COLUMNS = [
 
 /** @param onRelease called with the lock whose button was pressed */
 export function showLocks({ locks, keys }, search, onRelease) {
-  byId('held').classList.remove('stale');
   showAll(byId('rows'), locks.rows, {
     idOf: ({ id }) => id,
     create: () => {
@@ -51,13 +50,6 @@ export function showLocks({ locks, keys }, search, onRelease) {
   write(empty, emptyText(locks, search, keys));
   const keyLabel = locks.unlisted ? 'Whole key' : 'Key begins with';
   write(byId('prefix-label'), keys ? keyLabel : 'Template or whole key');
-}
-
-/** Marks the rows as what was last known. */
-export function markStale() {
-  byId('held').classList.add('stale');
-  for (const button of byId('rows').querySelectorAll('button')) button.disabled = true;
-  byId('empty').hidden = true;
 }
 
 export function clearLocks() {
