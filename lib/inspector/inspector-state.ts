@@ -6,7 +6,7 @@ import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { ownersOf, toHolder } from '../core/runtime/inspection.js';
 import type { JobProgress } from '../jobs/durable/job-inspection.js';
 import type { JobStatus } from '../jobs/job-operations.js';
-import type { LastTick } from './job-history.js';
+import type { KnownJob, LastTick } from './job-history.js';
 import type { RecentTemplate } from './recent-events.js';
 
 export interface InspectorState {
@@ -94,6 +94,10 @@ export interface ShownJob {
   readonly lastTick: LastTick | null;
   /** `null` if the instance does not schedule the job, or the job is named at run time. */
   readonly nextTick: number | null;
+  /** While keys are hidden, so is its error. */
+  readonly lastFailure: NonNullable<KnownJob['lastFailure']> | null;
+  /** The runs in progress on this instance, and the age of the oldest. */
+  readonly ownRuns: { readonly count: number; readonly age: number } | null;
   /** The instance that is running the job. Set only for jobs that hold a lock during a run. */
   readonly running?: ShownHolder | null;
   /** Set only for durable jobs. */

@@ -24,7 +24,7 @@ import {
   type ShownStore,
   type Unavailable,
 } from './inspector-state.js';
-import { JobHistory, type JobState } from './job-history.js';
+import { JobHistory, jobId, type KnownJob } from './job-history.js';
 import { isKey } from './lock-releases.js';
 import { MINUTES, RecentEvents } from './recent-events.js';
 import { Snapshots, type Snapshot } from './snapshots.js';
@@ -191,20 +191,24 @@ export class InspectorService {
     const known = this.history.list();
     // The list of locks reports a store that fails, or cannot list.
     const troubled = await listJobs(runtime, { prefix: '', limit: MAX_TROUBLED_JOBS, store: searched }).catch(() => []);
-    const others = troubled.filter(({ key }) => !known.some((job) => canonicalKey(job.key) === key));
-    const all: JobState[] = [...known, ...others.map(({ key, store }) => ({ key, store, lastTick: undefined }))];
-    const jobs = all.map(async ({ key, store, job, timetable, lastTick, nextTick }) => {
+    const others = troubled.filter((each) => !known.some((job) => jobId(job) === jobId(each)));
+    const all: KnownJob[] = [...known, ...others];
+    const runs = Map.groupBy(runtime.engine.jobRuns, jobId);
+    const jobs = all.map(async ({ key, store, job, options, timetable, lastTick, lastFailure, nextTick }) => {
       const backend = this.backend(store);
       const claimed = lastTick === undefined ? [] : [lastTick.time];
-      const progress = await progressOf(runtime, { key, backend, options: job, timetable, claimed });
-      const locked = job?.withoutOverlapping === undefined ? progress && runKey(key) : key;
-      const listed = troubled.find((each) => each.key === canonicalKey(key) && each.store === backend.name);
+      const progress = await progressOf(runtime, { key, backend, options, timetable, claimed });
+      const locked = options?.withoutOverlapping === undefined ? progress && runKey(key) : key;
+      const listed = troubled.find((each) => jobId(each) === jobId({ key, store }));
       const status = listed ?? (progress && (await new OperatedJob(runtime, backend, key).status()));
       const isKeyHidden = !this.settings.showKeys && job === undefined;
+      const own = runs.get(jobId({ key, store })) ?? [];
       return {
         name: isKeyHidden ? `hidden ${hashOf(key)}` : key,
         lastTick: lastTick ?? null,
         nextTick: nextTick ?? null,
+        lastFailure: lastFailure ? { ...lastFailure, ...(!this.settings.showKeys && { error: undefined }) } : null,
+        ownRuns: own[0] ? { count: own.length, age: runtime.engine.clock.now() - own[0].startedAt } : null,
         ...(locked && { running: await this.holder(locked, store) }),
         ...(progress && { progress }),
         ...(status && { status: { ...this.withoutSecrets(status), isKeyHidden } }),

@@ -1,80 +1,99 @@
-import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
+import { Inject, Injectable } from '@nestjs/common';
 import type { LockEvents } from '../core/engine/reporting/lock-events.js';
+import { canonicalKey } from '../core/keys/index.js';
+import type { JobSettings } from '../jobs/claims/job-settings.js';
+import { errorText } from '../jobs/durable/control.js';
+import { JobRunner } from '../jobs/job-runner.js';
 import { JobRegistry, type ListedJob } from '../jobs/nest/job-registry.js';
 import { LockService } from '../lock.service.js';
-import { RunOnce } from '../nest/run-once.js';
 
 /** Bounds the memory of an application that names jobs after its data. */
 const MAX_UNDECLARED_JOBS = 100;
 
 export interface LastTick {
-  /** The scheduled time, in milliseconds since the epoch. */
+  /** The scheduled time, in ms since the epoch. */
   readonly time: number;
   /**
-   * The instance that claimed the tick or, if it `overlapped`, the one that was still running. `null` if the store does
-   * not record it.
+   * `due`: it has not started here, and nothing else is known. `claimed`: `instance` has won it, but need not have run
+   * it. `overlap`: it was skipped during a run on `instance`. The others describe a run on this instance.
    */
+  readonly outcome: 'due' | 'claimed' | 'overlap' | 'started' | 'succeeded' | 'failed';
+  /** `null` if the store does not record it. */
   readonly instance: string | null;
-  /** Whether the tick was skipped because an earlier run was in progress. */
-  readonly overlapped: boolean;
 }
 
-/** A job of `runJob()` has none of the members of a decorated method. */
-export interface JobState extends Partial<ListedJob> {
+/** What this instance knows of a job without asking the store. Only a decorated method has a `job`. */
+export interface KnownJob extends Partial<ListedJob> {
   readonly key: string;
-  readonly store: string | undefined;
-  readonly lastTick: LastTick | undefined;
+  readonly store: string;
+  options?: Pick<JobSettings, 'durable' | 'onOneInstance' | 'withoutOverlapping'>;
+  lastTick?: LastTick;
+  lastFailure?: { readonly time: number; readonly error: string | undefined };
 }
 
-/**
- * Remembers the last tick of each job. Every instance that schedules a job learns who has claimed its tick, so this
- * needs no request to the store, and outlasts the claim.
- */
+export const jobId = ({ key, store }: Pick<KnownJob, 'key' | 'store'>): string => `${store}\n${canonicalKey(key)}`;
+
+/** Remembers the last tick and the last failure of each job, as this instance has seen them. */
 @Injectable()
-export class JobHistory implements OnModuleInit {
+export class JobHistory {
   /** Whether jobs of `runJob()` were left out. */
   isTruncated = false;
-  private readonly lastTicks = new Map<string, { readonly store: string; readonly lastTick: LastTick }>();
+  private readonly seen = new Map<string, KnownJob>();
   private undeclared = 0;
 
+  /** Subscribes at once, because the `onModuleInit()` of another module can call `runJob()`. */
   constructor(
     @Inject(LockService) private readonly locks: LockService,
     @Inject(JobRegistry) private readonly registry: JobRegistry,
-  ) {}
-
-  @RunOnce()
-  onModuleInit(): void {
-    this.locks.on('jobStarted', (event) => this.record(event, this.locks.instance, false));
-    this.locks.on('jobSkipped', ({ reason, holder = null, ...event }) => {
-      if (reason === 'claimed' || reason === 'overlap') this.record(event, holder, reason === 'overlap');
+  ) {
+    JobRunner.of(locks.runtime).tickListeners.add((options, store, scheduledAt) => {
+      const job = this.record({ key: options.key, store, scheduledAt }, 'due', [undefined]);
+      if (job) job.options = options;
+    });
+    locks.on('jobSkipped', ({ reason, holder = null, ...event }) => {
+      if (reason === 'claimed' || reason === 'overlap') this.record(event, reason, [undefined, 'due'], holder);
+    });
+    locks.on('jobStarted', (event) => this.record(event, 'started'));
+    locks.on('jobFinished', (event) => this.record(event, 'succeeded', ['started']));
+    locks.on('jobFailed', (event) => {
+      const job = this.record(event, 'failed', ['started']);
+      if (job) job.lastFailure = { time: locks.runtime.wallClock(), error: errorText(event.error) };
     });
   }
 
   /** Returns each job once, starting with the decorated methods. */
-  list(): JobState[] {
-    const jobs = new Map<string, JobState>();
+  list(): KnownJob[] {
+    const jobs = new Map<string, KnownJob>();
     for (const each of this.registry.list()) {
+      const job = { ...each, store: each.job.store ?? this.locks.runtime.defaults.store, options: each.job };
+      const id = jobId(job);
       // Methods that share a key are shown as the one whose tick is next.
-      const other = jobs.get(each.key);
+      const other = jobs.get(id);
       if (other === undefined || (each.nextTick ?? Infinity) < (other.nextTick ?? Infinity))
-        jobs.set(each.key, { ...each, store: each.job.store, lastTick: this.lastTicks.get(each.key)?.lastTick });
+        jobs.set(id, { ...this.seen.get(id), ...job });
     }
-    for (const [key, seen] of this.lastTicks) if (!jobs.has(key)) jobs.set(key, { key, ...seen });
+    for (const [id, job] of this.seen) jobs.getOrInsert(id, { ...job });
     return [...jobs.values()];
   }
 
+  /** @param follows the outcomes of the same tick that this one replaces, with `undefined` for none. Default: all */
   private record(
-    { key, store, scheduledAt: time }: LockEvents['jobStarted'],
-    instance: string | null,
-    overlapped: boolean,
-  ): void {
-    const last = this.lastTicks.get(key)?.lastTick;
-    if (time === undefined || time < (last?.time ?? -Infinity)) return;
-    if (last === undefined && !this.registry.has(key)) {
+    { key, store, scheduledAt: time }: Omit<LockEvents['jobStarted'], 'template'>,
+    outcome: LastTick['outcome'],
+    follows?: readonly (LastTick['outcome'] | undefined)[],
+    instance: string | null = this.locks.instance,
+  ): KnownJob | undefined {
+    const id = jobId({ key, store });
+    if (!this.seen.has(id) && !this.registry.has(key)) {
       this.isTruncated = this.undeclared === MAX_UNDECLARED_JOBS;
-      if (this.isTruncated) return;
+      if (this.isTruncated) return undefined;
       this.undeclared += 1;
     }
-    this.lastTicks.set(key, { store, lastTick: { time, instance, overlapped } });
+    const job = this.seen.getOrInsert(id, { key, store });
+    const last = job.lastTick;
+    if (time === undefined || (last && time < last.time)) return job;
+    const previous = last?.time === time ? last.outcome : undefined;
+    if (follows?.includes(previous) ?? true) job.lastTick = { time, outcome, instance };
+    return job;
   }
 }

@@ -29,6 +29,8 @@ export const firedInTest = new AsyncContext<Tick>();
 export class JobRunner {
   readonly headStart: HeadStart;
   readonly durable: DurableJobs;
+  /** Called for each tick that fires. No event reports a tick whose store fails, nor the options of a job. */
+  readonly tickListeners = new Set<(job: JobSettings, store: string, time: number) => void>();
   readonly #runsWithoutLock = new Set<LockEventSubject>();
 
   private constructor(
@@ -70,6 +72,7 @@ export class JobRunner {
   ): Promise<T | undefined> {
     const { engine, defaults } = this.runtime;
     const backend = this.check(job);
+    if (tick !== undefined) for (const listener of this.tickListeners) listener(job, backend.name, tick.time);
     const call = (run: ScheduledRun) =>
       currentTick.run({ scheduledAt: run.time, attempt: run.attempt ?? 1 }, () => body(run));
     if (isDurable(job) && defaults.enabled) {

@@ -1,6 +1,6 @@
 import { make, showAll, write } from './dom.js';
 import { nameOf, showList } from './side.js';
-import { count, time } from './words.js';
+import { count, duration, time } from './words.js';
 
 /**
  * Renders the jobs, each with its last and next tick.
@@ -8,14 +8,15 @@ import { count, time } from './words.js';
  * @param onAction called with a job, the name of an action, and the failed tick if it is `rerun`
  */
 export function showJobs({ jobs, instance }, onAction) {
-  const linesOf = ({ lastTick, nextTick, running, progress, status }) => [
-    status?.pausedAt ? `paused since ${time(status.pausedAt)}` : '',
-    ...(progress
-      ? progressLines(progress)
-      : [lastTick === null ? `no tick since ${instance} started` : lastTickText(lastTick)]),
-    nextTick === null || status?.pausedAt ? '' : `next tick ${time(nextTick)}`,
-    running ? `runs now on ${nameOf(running.holder)}` : '',
-  ];
+  const linesOf = ({ lastTick, nextTick, lastFailure, ownRuns, running, progress, status }) => ({
+    paused: status?.pausedAt && `paused since ${time(status.pausedAt)}`,
+    ...(progress ? progressLines(progress) : lastTickLines(lastTick, instance)),
+    next: nextTick !== null && !status?.pausedAt && `next tick ${time(nextTick)}`,
+    own: ownRuns && runText(instance, ownRuns),
+    running: running && !(ownRuns && running.holder === instance) && runText(running.holder, running),
+    failure: lastFailure && `last failure seen by ${instance}: ${time(lastFailure.time)}`,
+    error: lastFailure?.error,
+  });
   showList('jobs', jobs, linesOf, (job, parent) =>
     showAll(parent, controlsOf(job), {
       idOf: ({ id }) => id,
@@ -49,8 +50,23 @@ function failureText({ scheduledAt, reason, attempts, instance, error, rerun }) 
   return [`tick ${time(scheduledAt)} ${reason}${runs}`, error, rerun && `rerun ${rerun}`].filter(Boolean).join('\n');
 }
 
-function lastTickText({ time: at, instance, overlapped }) {
-  return `last tick ${time(at)}${overlapped ? ': already running' : ''} on ${nameOf(instance)}`;
+function runText(instance, { count: runs = 1, age }) {
+  const lasted = `for ${age === null ? 'an unknown time' : duration(age)}`;
+  return runs > 1
+    ? `${runs} runs now on ${instance}, the oldest ${lasted}`
+    : `runs now on ${nameOf(instance)}, ${lasted}`;
+}
+
+function lastTickLines(lastTick, here) {
+  if (lastTick === null) return { tick: `no tick since ${here} started` };
+  const { outcome, instance } = lastTick;
+  const text = {
+    due: `not started on ${here}`,
+    claimed: `claimed by ${nameOf(instance)}, outcome not known on ${here}`,
+    overlap: `skipped, because an earlier run had not ended on ${nameOf(instance)}`,
+  }[outcome];
+  const name = outcome === 'failed' ? 'problem' : 'tick';
+  return { [name]: `last tick ${time(lastTick.time)}: ${text ?? `${outcome} on ${instance}`}` };
 }
 
 function progressLines({ tick, attempt, state, instance, lastSuccess, backlog }) {
@@ -60,11 +76,12 @@ function progressLines({ tick, attempt, state, instance, lastSuccess, backlog })
     retrying: 'failed, to be retried',
     failed: 'failed, no retry left',
   }[state];
-  return [
-    outcome ? `tick ${time(tick)}, attempt ${attempt} on ${instance}: ${outcome}` : '',
-    lastSuccess === null ? 'no success yet' : `last success: tick ${time(lastSuccess)}`,
-    backlogText(backlog),
-  ];
+  const name = state === 'running' ? 'tick' : 'problem';
+  return {
+    [name]: outcome && `tick ${time(tick)}, attempt ${attempt} on ${instance}: ${outcome}`,
+    success: lastSuccess === null ? 'no success yet' : `last success: tick ${time(lastSuccess)}`,
+    backlog: backlogText(backlog),
+  };
 }
 
 function backlogText({ since, ticks, isExact }) {

@@ -69,16 +69,17 @@ function drawBars(svg, failures) {
 
 /** Renders the elections, each with its leader. */
 export function showLeaders(leaders) {
-  showList('leaders', leaders, ({ holder }) => [
-    holder === null
-      ? 'nobody'
-      : `${nameOf(holder.holder)}${holder.age === null ? '' : `, for ${duration(holder.age)}`}`,
-  ]);
+  showList('leaders', leaders, ({ holder }) => ({
+    leader: holder ? `${nameOf(holder.holder)}${holder.age === null ? '' : `, for ${duration(holder.age)}`}` : 'nobody',
+  }));
 }
 
 export const nameOf = (instance) => instance ?? 'an unknown instance';
 
-/** @param addControls receives an item and the element for its controls */
+/**
+ * @param linesOf returns an item's lines by name. Each has its own element, so that a change keeps the others selected
+ * @param addControls receives an item and the element for its controls
+ */
 export function showList(id, items, linesOf, addControls) {
   byId(`${id}-section`).hidden = Array.isArray(items) && items.length === 0;
   if (!Array.isArray(items)) {
@@ -87,11 +88,19 @@ export function showList(id, items, linesOf, addControls) {
   }
   showAll(byId(id), items, {
     idOf: ({ name }) => name,
-    create: () => make('li', {}, make('strong'), make('span', { class: 'lines' }), make('div')),
+    create: () => make('li', {}, make('strong'), make('div'), make('div')),
     update: (element, item) => {
       const [name, text, controls] = element.children;
       write(name, item.name);
-      write(text, linesOf(item).filter(Boolean).join('\n'));
+      showAll(
+        text,
+        Object.entries(linesOf(item)).filter(([, line]) => line),
+        {
+          idOf: ([name]) => name,
+          create: () => make('span'),
+          update: (span, [, line]) => write(span, line),
+        },
+      );
       addControls?.(item, controls);
     },
   });

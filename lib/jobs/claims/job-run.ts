@@ -38,20 +38,23 @@ export const currentTick = new AsyncContext<CurrentTick>();
 
 /** Runs the body of a job, and emits its start and its outcome. */
 export async function reportRun<T>(
-  { events, clock }: LockEngine,
+  { events, clock, jobRuns }: LockEngine,
   about: LockEvents['jobStarted'],
   body: () => T | Promise<T>,
   willRetry: (error: unknown) => boolean = () => false,
 ): Promise<T> {
-  const startedAt = clock.now();
+  const run = { ...about, startedAt: clock.now() };
+  jobRuns.add(run);
   events.emit('jobStarted', about);
   try {
     const result = await body();
-    events.emit('jobFinished', { ...about, duration: clock.now() - startedAt });
+    events.emit('jobFinished', { ...about, duration: clock.now() - run.startedAt });
     return result;
   } catch (error) {
     events.emit('jobFailed', { ...about, error, willRetry: willRetry(error) });
     throw error;
+  } finally {
+    jobRuns.delete(run);
   }
 }
 
