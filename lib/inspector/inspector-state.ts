@@ -18,10 +18,10 @@ export interface InspectorState {
   /** The time since the oldest part of this state was read from its store, in ms. */
   readonly age: number;
   readonly locks: LocksPage | Unavailable;
-  readonly leaders: readonly ShownLeader[] | Unavailable;
+  readonly leaders: readonly ShownLeader[];
   /** Whether there are more elections than `leaders` lists. */
   readonly moreLeaders: boolean;
-  readonly jobs: readonly ShownJob[] | Unavailable;
+  readonly jobs: readonly ShownJob[];
   /** Whether more jobs were named at run time than `jobs` lists. */
   readonly moreJobs: boolean;
   readonly minutes: number;
@@ -81,15 +81,19 @@ export interface LocksPage {
   readonly unlisted: boolean;
 }
 
-/** The leader of an election. `holder` is `null` if there is none. */
-export interface ShownLeader {
+/** A row beside the locks. While its store is `unavailable`, it has only what this instance knows. */
+interface SideRow extends Partial<Unavailable> {
   readonly name: string;
-  readonly holder: ShownHolder | null;
+  readonly store: string;
+}
+
+export interface ShownLeader extends SideRow {
+  /** `null` if nobody leads. */
+  readonly holder?: ShownHolder | null;
 }
 
 /** A job, as the instance that served the request knows it. Times are in milliseconds since the epoch. */
-export interface ShownJob {
-  readonly name: string;
+export interface ShownJob extends SideRow {
   /** `null` if no tick was due since the instance started. */
   readonly lastTick: LastTick | null;
   /** `null` if the instance does not schedule the job, or the job is named at run time. */
@@ -103,7 +107,7 @@ export interface ShownJob {
   /** Set only for durable jobs. */
   readonly progress?: JobProgress;
   /** Set only for durable jobs. While keys are hidden, so are the errors of the failed ticks. */
-  readonly status?: Omit<JobStatus, 'key'> & { readonly isKeyHidden: boolean };
+  readonly status?: Omit<JobStatus, 'key' | 'store'> & { readonly isKeyHidden: boolean };
 }
 
 /**

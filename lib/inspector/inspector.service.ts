@@ -1,9 +1,11 @@
 import { Inject, Injectable } from '@nestjs/common';
 import type { ListedKey } from '../core/contract/index.js';
+import { within } from '../core/deadline.js';
 import type { Backend } from '../core/engine/backend/backend.js';
-import { codeOf, isLockError, LockErrorCode } from '../core/errors/index.js';
+import { codeOf, isLockError, LockErrorCode, LockStoreError } from '../core/errors/index.js';
 import { canonicalKey, CLAIM_PREFIX, searchAsTyped, typeable, withoutWildcard } from '../core/keys/index.js';
 import { MAX_LISTED_ELECTIONS } from '../core/runtime/campaign.js';
+import { INSPECTOR_KEY } from '../jobs/durable/control.js';
 import { runKey } from '../jobs/durable/cursor.js';
 import { progressOf } from '../jobs/durable/job-inspection.js';
 import { listJobs, OperatedJob, type JobStatus } from '../jobs/job-operations.js';
@@ -32,6 +34,8 @@ import { Snapshots, type Snapshot } from './snapshots.js';
 const MAX_LISTED_LOCKS = 10_000;
 const MAX_TROUBLED_JOBS = 100;
 const PAGE_SIZE = 100;
+/** The page gives up after 10 s, and would blame the application for one store with a longer timeout. */
+const MAX_READ_MS = 8_000;
 
 type Compare = (a: HeldLock, b: HeldLock) => number;
 
@@ -84,21 +88,28 @@ export class InspectorService {
   }
 
   async state(request: StateRequest): Promise<InspectorState> {
-    const parts = await Promise.all([
-      unlessUnavailable(this.page(request)),
-      unlessUnavailable(this.snapshots.get('leaders', () => this.leaders())),
-      unlessUnavailable(this.snapshots.get(`jobs of ${request.store}`, () => this.jobs(request.store))),
+    const { instance, runtime } = this.locks;
+    const elections = [...runtime.elections.values()].slice(0, MAX_LISTED_ELECTIONS);
+    const known = this.history.list();
+    const [locks, leaders, jobs] = await Promise.all([
+      this.page(request),
+      Promise.all([...Map.groupBy(elections, ({ store }) => store)].map((each) => this.leaders(...each))),
+      Promise.all(this.stores.map(({ name }) => this.jobs(name, known, name === request.store))),
     ]);
-    const [{ value: locks }, { value: leaders }, { value: jobs }] = parts;
-    const age = performance.now() - Math.min(...parts.map(({ readAt }) => readAt));
-    const { instance } = this.locks;
-    const { stores } = this;
-    const keys = this.settings.showKeys;
-    const recent = this.events.recent();
-    const moreLeaders = this.locks.runtime.elections.size > MAX_LISTED_ELECTIONS;
-    const unknown = Array.isArray(jobs) ? jobs.length - this.history.list().length : 0;
-    const moreJobs = this.history.isTruncated || unknown >= MAX_TROUBLED_JOBS;
-    return { instance, keys, stores, age, locks, leaders, moreLeaders, jobs, moreJobs, minutes: MINUTES, recent };
+    const shownJobs = jobs.flatMap(({ value }) => value);
+    return {
+      instance,
+      keys: this.settings.showKeys,
+      stores: this.stores,
+      age: performance.now() - Math.min(...[locks, ...leaders, ...jobs].map(({ readAt }) => readAt)),
+      locks: locks.value,
+      leaders: leaders.flatMap(({ value }) => value),
+      moreLeaders: runtime.elections.size > elections.length,
+      jobs: shownJobs,
+      moreJobs: this.history.isTruncated || shownJobs.length - known.length >= MAX_TROUBLED_JOBS,
+      minutes: MINUTES,
+      recent: this.events.recent(),
+    };
   }
 
   /** Discards cached results, so that the next `state()` reads from the stores. */
@@ -106,13 +117,41 @@ export class InspectorService {
     this.snapshots.clear();
   }
 
-  private async page({ store, prefix, order, page }: StateRequest): Promise<Snapshot<LocksPage>> {
+  /** Reads from one store, through the cache. Only the reads of that store share its outage. */
+  private async read<T>(
+    store: string,
+    what: string,
+    load: (backend: Backend) => Promise<T>,
+    fallback: (outage: Unavailable) => T,
+  ): Promise<Snapshot<T>> {
     const backend = this.backend(store);
-    const search = (text: string) =>
-      this.settings.showKeys ? this.findByPrefix(backend, text) : this.findByTemplate(backend, text);
-    const { value: result, readAt } = await this.snapshots.get(JSON.stringify([store, prefix]), () =>
-      searchAsTyped(prefix, backend.store.description, search, ({ found }) => found.length === 0),
+    const snapshot = this.snapshots.get(`${store}\n${what}`, async () => {
+      // Shows an outage, and after one timeout, even to a job that has nothing to read.
+      await this.snapshots.get(store, () => this.locks.runtime.engine.admin.inspect(backend, INSPECTOR_KEY));
+      return load(backend);
+    });
+    try {
+      return await within(snapshot, MAX_READ_MS, 'The inspector');
+    } catch (error) {
+      if (!isLockError(error, LockErrorCode.Unavailable) && !(error instanceof LockStoreError)) throw error;
+      const code = error instanceof LockStoreError ? undefined : codeOf(error);
+      return { value: fallback({ unavailable: code ?? 'no response' }), readAt: performance.now() };
+    }
+  }
+
+  private async page({ store, prefix, order, page }: StateRequest): Promise<Snapshot<LocksPage | Unavailable>> {
+    const find = (backend: Backend) => {
+      const search = (text: string) =>
+        this.settings.showKeys ? this.findByPrefix(backend, text) : this.findByTemplate(backend, text);
+      return searchAsTyped(prefix, backend.store.description, search, ({ found }) => found.length === 0);
+    };
+    const { value: result, readAt } = await this.read<SearchResult | Unavailable>(
+      store,
+      `locks ${prefix}`,
+      find,
+      (outage) => outage,
     );
+    if ('unavailable' in result) return { value: result, readAt };
     const { found, more, unlisted } = result;
     const pages = Math.max(1, Math.ceil(found.length / PAGE_SIZE));
     const shown = Math.min(page, pages - 1);
@@ -165,8 +204,8 @@ export class InspectorService {
     return { ...lock, waiting: this.locks.runtime.engine.admin.waitingCalls(backend, lock) };
   }
 
-  private backend(store: string | undefined): Backend {
-    return this.locks.runtime.backend(store === undefined ? undefined : { store }, 'LockInspectorModule');
+  private backend(store: string): Backend {
+    return this.locks.runtime.engine.backend(store, 'LockInspectorModule');
   }
 
   private nameOf(key: string): ShownName {
@@ -175,64 +214,80 @@ export class InspectorService {
     return template === undefined ? { name: hashOf(key), shows: 'hash' } : { name: template, shows: 'template' };
   }
 
-  private leaders(): Promise<ShownLeader[]> {
-    const leaders = [...this.locks.runtime.elections.values()]
-      .slice(0, MAX_LISTED_ELECTIONS)
-      .map(async ({ key, store }) => {
-        const name = this.settings.showKeys || this.declared.templates.has(key) ? key : `hidden ${hashOf(key)}`;
-        return { name, holder: await this.holder(key, store) };
-      });
-    return Promise.all(leaders);
+  private leaders(store: string, elections: readonly { key: string }[]): Promise<Snapshot<ShownLeader[]>> {
+    const rowOf = (key: string) => {
+      const isShown = this.settings.showKeys || this.declared.templates.has(key);
+      return { name: isShown ? key : `hidden ${hashOf(key)}`, store };
+    };
+    return this.read<ShownLeader[]>(
+      store,
+      'leaders',
+      (backend) =>
+        Promise.all(elections.map(async ({ key }) => ({ ...rowOf(key), holder: await this.holder(backend, key) }))),
+      (outage) => elections.map(({ key }) => ({ ...rowOf(key), ...outage })),
+    );
   }
 
-  /** @param searched the store in which to look for jobs that this instance does not know */
-  private async jobs(searched: string): Promise<ShownJob[]> {
+  /** @param isSearched whether to look in the store for jobs that this instance does not know */
+  private async jobs(store: string, all: readonly KnownJob[], isSearched: boolean): Promise<Snapshot<ShownJob[]>> {
+    const known = all.filter((job) => job.store === store);
+    if (known.length === 0 && !isSearched) return { value: [], readAt: Infinity };
+    const load = async (backend: Backend) => {
+      const request = { prefix: '', limit: MAX_TROUBLED_JOBS, store };
+      // The list of locks reports a store that cannot list.
+      const troubled = isSearched ? await listJobs(this.locks.runtime, request).catch(() => []) : [];
+      const statuses = new Map(troubled.map((status) => [jobId(status), status]));
+      const others = troubled.filter((each) => !known.some((job) => jobId(job) === jobId(each)));
+      return Promise.all([...known, ...others].map((job) => this.readJob(backend, job, statuses.get(jobId(job)))));
+    };
+    return this.read(store, `jobs ${isSearched}`, load, (outage) =>
+      known.map((job) => ({ ...this.jobRow(job), ...outage })),
+    );
+  }
+
+  /** Returns what is known of a job without its store. */
+  private jobRow({ key, store, job, lastTick, lastFailure, nextTick }: KnownJob): ShownJob {
+    const { jobRuns, clock } = this.locks.runtime.engine;
+    const runs = [...jobRuns].filter((run) => run.key === key && run.store === store);
+    return {
+      name: this.settings.showKeys || job ? key : `hidden ${hashOf(key)}`,
+      store,
+      lastTick: lastTick ?? null,
+      nextTick: nextTick ?? null,
+      lastFailure: lastFailure ? this.withoutError(lastFailure) : null,
+      ownRuns: runs[0] ? { count: runs.length, age: clock.now() - runs[0].startedAt } : null,
+    };
+  }
+
+  private async readJob(backend: Backend, known: KnownJob, listed: JobStatus | undefined): Promise<ShownJob> {
     const { runtime } = this.locks;
-    const known = this.history.list();
-    // The list of locks reports a store that fails, or cannot list.
-    const troubled = await listJobs(runtime, { prefix: '', limit: MAX_TROUBLED_JOBS, store: searched }).catch(() => []);
-    const others = troubled.filter((each) => !known.some((job) => jobId(job) === jobId(each)));
-    const all: KnownJob[] = [...known, ...others];
-    const runs = Map.groupBy(runtime.engine.jobRuns, jobId);
-    const jobs = all.map(async ({ key, store, job, options, timetable, lastTick, lastFailure, nextTick }) => {
-      const backend = this.backend(store);
-      const claimed = lastTick === undefined ? [] : [lastTick.time];
-      const progress = await progressOf(runtime, { key, backend, options, timetable, claimed });
-      const locked = options?.withoutOverlapping === undefined ? progress && runKey(key) : key;
-      const listed = troubled.find((each) => jobId(each) === jobId({ key, store }));
-      const status = listed ?? (progress && (await new OperatedJob(runtime, backend, key).status()));
-      const isKeyHidden = !this.settings.showKeys && job === undefined;
-      const own = runs.get(jobId({ key, store })) ?? [];
-      return {
-        name: isKeyHidden ? `hidden ${hashOf(key)}` : key,
-        lastTick: lastTick ?? null,
-        nextTick: nextTick ?? null,
-        lastFailure: lastFailure ? { ...lastFailure, ...(!this.settings.showKeys && { error: undefined }) } : null,
-        ownRuns: own[0] ? { count: own.length, age: runtime.engine.clock.now() - own[0].startedAt } : null,
-        ...(locked && { running: await this.holder(locked, store) }),
-        ...(progress && { progress }),
-        ...(status && { status: { ...this.withoutSecrets(status), isKeyHidden } }),
-      };
-    });
-    return Promise.all(jobs);
+    const { key, job, options, timetable, lastTick } = known;
+    const row = this.jobRow(known);
+    const claimed = lastTick === undefined ? [] : [lastTick.time];
+    const progress = await progressOf(runtime, { key, backend, options, timetable, claimed });
+    const locked = options?.withoutOverlapping === undefined ? progress && runKey(key) : key;
+    const status = listed ?? (progress && (await new OperatedJob(runtime, backend, key).status()));
+    return {
+      ...row,
+      ...(locked && { running: await this.holder(backend, locked) }),
+      ...(progress && { progress }),
+      ...(status && {
+        status: {
+          pausedAt: status.pausedAt,
+          failedTicks: status.failedTicks.map((tick) => this.withoutError(tick)),
+          isKeyHidden: !this.settings.showKeys && job === undefined,
+        },
+      }),
+    };
   }
 
-  private withoutSecrets({ store, pausedAt, failedTicks }: JobStatus): Omit<JobStatus, 'key'> {
-    const shown = this.settings.showKeys ? failedTicks : failedTicks.map((tick) => ({ ...tick, error: undefined }));
-    return { store, pausedAt, failedTicks: shown };
+  /** An error can quote a key, so it is hidden if keys are. */
+  private withoutError<T extends { readonly error: string | undefined }>(failure: T): T {
+    return this.settings.showKeys ? failure : { ...failure, error: undefined };
   }
 
-  private async holder(key: string, store?: string): Promise<ShownHolder | null> {
-    const lock = await this.locks.runtime.engine.admin.inspect(this.backend(store), key);
+  private async holder(backend: Backend, key: string): Promise<ShownHolder | null> {
+    const lock = await this.locks.runtime.engine.admin.inspect(backend, key);
     return lock === undefined ? null : shownHolder(lock);
-  }
-}
-
-async function unlessUnavailable<T>(request: Promise<Snapshot<T>>): Promise<Snapshot<T | Unavailable>> {
-  try {
-    return await request;
-  } catch (error) {
-    if (!isLockError(error, LockErrorCode.Unavailable)) throw error;
-    return { value: { unavailable: codeOf(error) ?? 'no response' }, readAt: performance.now() };
   }
 }

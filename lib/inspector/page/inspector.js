@@ -5,7 +5,7 @@ import { clearLocks, showLocks } from './locks.js';
 import { ReleaseDialog } from './release.js';
 import { send } from './request.js';
 import { showLeaders, showRecent } from './side.js';
-import { duration } from './words.js';
+import { duration, outageOf } from './words.js';
 
 const MIN_REFRESH_INTERVAL_MS = 2_000;
 
@@ -74,7 +74,8 @@ async function refresh() {
     showStatus();
   });
   // Slow responses lower the rate, to limit the load. A timeout must not delay the news that the outage has ended.
-  const wait = Math.max(MIN_REFRESH_INTERVAL_MS, problem === undefined ? 5 * (performance.now() - since) : 0);
+  const hasOutage = problem !== undefined || document.querySelector('[data-id=outage]');
+  const wait = Math.max(MIN_REFRESH_INTERVAL_MS, hasOutage ? 0 : 5 * (performance.now() - since));
   if (!isPaused() && !document.hidden) timer = setTimeout(refresh, wait);
 }
 
@@ -88,7 +89,7 @@ function show({ body: state, problem: failure }, request) {
     showLocks(state, request.prefix, (lock) => dialog.open(lock, store));
     shown = { request: JSON.stringify(currentRequest()), readAt: Date.now() - state.age };
   } else {
-    problem = state?.locks ? `The store is not responding (${state.locks.unavailable}).` : failure;
+    problem = state?.locks ? outageOf(find.elements.store.value, state.locks) : failure;
     if (shown?.request !== JSON.stringify(request)) clear();
     markStale(state?.locks ? '#held' : 'section');
   }
@@ -118,7 +119,7 @@ function showSide(state) {
   showStores(state.stores);
   write(byId('instance'), `Served by ${state.instance}`);
   showRecent(state);
-  showLeaders(state.leaders);
+  showLeaders(state);
   byId('more-leaders').hidden = !state.moreLeaders;
   showJobs(state, (...action) => jobDialog.open(...action));
   byId('more-jobs').hidden = !state.moreJobs;

@@ -33,7 +33,7 @@ export class JobDialog {
     });
   }
 
-  open({ name, status: { store, isKeyHidden } }, action, tick) {
+  open({ name, store, status: { isKeyHidden } }, action, tick) {
     const [verb, effect] = ACTIONS[action];
     this.#request = { action, store, key: isKeyHidden ? undefined : name, tick };
     write(byId('job-title'), `${verb} ${name}${tick === undefined ? '' : `, tick ${time(tick)}`}?`);

@@ -7,7 +7,7 @@ import { count, duration, time } from './words.js';
  *
  * @param onAction called with a job, the name of an action, and the failed tick if it is `rerun`
  */
-export function showJobs({ jobs, instance }, onAction) {
+export function showJobs({ jobs, stores, instance }, onAction) {
   const linesOf = ({ lastTick, nextTick, lastFailure, ownRuns, running, progress, status }) => ({
     paused: status?.pausedAt && `paused since ${time(status.pausedAt)}`,
     ...(progress ? progressLines(progress) : lastTickLines(lastTick, instance)),
@@ -17,7 +17,7 @@ export function showJobs({ jobs, instance }, onAction) {
     failure: lastFailure && `last failure seen by ${instance}: ${time(lastFailure.time)}`,
     error: lastFailure?.error,
   });
-  showList('jobs', jobs, linesOf, (job, parent) =>
+  showList('jobs', jobs, stores, linesOf, (job, parent) =>
     showAll(parent, controlsOf(job), {
       idOf: ({ id }) => id,
       create: () =>

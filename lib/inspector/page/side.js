@@ -1,5 +1,5 @@
 import { byId, make, showAll, write } from './dom.js';
-import { count, duration, number } from './words.js';
+import { count, duration, number, outageOf } from './words.js';
 
 const SVG = 'http://www.w3.org/2000/svg';
 const HEIGHT = 20;
@@ -13,8 +13,7 @@ export function showRecent({ recent, minutes, instance, stores }) {
     create: () => make('li', {}, make('strong'), chart(minutes), make('span', { class: 'failures' }), make('span')),
     update: (item, row) => {
       const [name, bars, failures, waits] = item.children;
-      const place = stores.length > 1 ? ` (${row.store})` : '';
-      write(name, (row.template ?? 'Other locks') + place);
+      write(name, (row.template ?? 'Other locks') + placeOf(row, stores));
       drawBars(bars, row.failures);
       bars.classList.toggle(
         'calm',
@@ -68,9 +67,10 @@ function drawBars(svg, failures) {
 }
 
 /** Renders the elections, each with its leader. */
-export function showLeaders(leaders) {
-  showList('leaders', leaders, ({ holder }) => ({
-    leader: holder ? `${nameOf(holder.holder)}${holder.age === null ? '' : `, for ${duration(holder.age)}`}` : 'nobody',
+export function showLeaders({ leaders, stores }) {
+  showList('leaders', leaders, stores, ({ holder }) => ({
+    leader: holder && `${nameOf(holder.holder)}${holder.age === null ? '' : `, for ${duration(holder.age)}`}`,
+    vacant: holder === null && 'nobody',
   }));
 }
 
@@ -80,21 +80,18 @@ export const nameOf = (instance) => instance ?? 'an unknown instance';
  * @param linesOf returns an item's lines by name. Each has its own element, so that a change keeps the others selected
  * @param addControls receives an item and the element for its controls
  */
-export function showList(id, items, linesOf, addControls) {
-  byId(`${id}-section`).hidden = Array.isArray(items) && items.length === 0;
-  if (!Array.isArray(items)) {
-    byId(id).replaceChildren(make('li', { class: 'empty' }, `The store is not responding (${items.unavailable}).`));
-    return;
-  }
+export function showList(id, items, stores, linesOf, addControls) {
+  byId(`${id}-section`).hidden = items.length === 0;
   showAll(byId(id), items, {
-    idOf: ({ name }) => name,
+    idOf: ({ store, name }) => `${store} ${name}`,
     create: () => make('li', {}, make('strong'), make('div'), make('div')),
     update: (element, item) => {
       const [name, text, controls] = element.children;
-      write(name, item.name);
+      write(name, item.name + placeOf(item, stores));
+      const lines = { outage: item.unavailable && outageOf(item.store, item), ...linesOf(item) };
       showAll(
         text,
-        Object.entries(linesOf(item)).filter(([, line]) => line),
+        Object.entries(lines).filter(([, line]) => line),
         {
           idOf: ([name]) => name,
           create: () => make('span'),
@@ -105,3 +102,5 @@ export function showList(id, items, linesOf, addControls) {
     },
   });
 }
+
+const placeOf = ({ store }, stores) => (stores.length > 1 ? ` (${store})` : '');

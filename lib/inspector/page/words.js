@@ -27,3 +27,5 @@ const numbers = new Intl.NumberFormat('en');
 export const number = (value) => numbers.format(value);
 
 export const count = (value, one, many = `${one}s`) => `${number(value)} ${value === 1 ? one : many}`;
+
+export const outageOf = (store, { unavailable }) => `The store "${store}" is not responding (${unavailable}).`;
