@@ -1,5 +1,5 @@
 // The JSON that the page receives on each refresh.
-import { createHmac, hash, randomBytes } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { holdersOf, modeOf, type ListedKey, type LockMode, type StoreHolder } from '../core/contract/index.js';
 import type { WaitingCalls } from '../core/engine/key-admin.js';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
@@ -52,7 +52,7 @@ export interface ShownHolder {
 }
 
 interface LockRow extends ShownName, ShownHolder {
-  /** An identifier that is stable across refreshes. */
+  /** The same on each refresh and each instance. */
   readonly id: string;
   readonly mode: LockMode['kind'];
   /** The maximum number of concurrent holders, or `null` if unlimited. */
@@ -65,6 +65,7 @@ interface LockRow extends ShownName, ShownHolder {
 
 /** A held key, with the calls that waited for it when it was read. */
 export interface HeldLock extends ListedKey {
+  readonly id: string;
   readonly waiting: WaitingCalls;
 }
 
@@ -117,13 +118,6 @@ export interface Unavailable {
   readonly unavailable: string;
 }
 
-const SECRET = randomBytes(32);
-
-/** Hashes a key with a per-process secret, so that the key cannot be recovered by hashing guesses. */
-export function hashOf(key: string): string {
-  return createHmac('sha256', SECRET).update(key).digest('hex').slice(0, 12);
-}
-
 /** Stores list only the start of a long key. This much of it is the same in a listing and in an inspection. */
 const LISTED_KEY_LENGTH = 256;
 
@@ -137,9 +131,9 @@ export function acquisitionOf(store: string, key: string, owner: string): string
 }
 
 export function lockRow(store: string, lock: HeldLock, name: ShownName): LockRow {
-  const { key, limit = 1, waiting } = lock;
+  const { id, key, limit = 1, waiting } = lock;
   return {
-    id: hashOf(`${store}\n${key}`),
+    id,
     ...name,
     ...shownHolder(lock),
     mode: modeOf(limit).kind,

@@ -4,6 +4,7 @@ import { requireOptions } from '../core/options/index.js';
 import { LockJobsModule } from '../jobs/nest/jobs.module.js';
 import { requireOptionsSource } from '../nest/module-providers.js';
 import { DeclaredLocks } from './declared-locks.js';
+import { HiddenKeys } from './hidden-keys.js';
 import {
   INSPECTOR_SETTINGS,
   readGuards,
@@ -73,7 +74,9 @@ const ConfigurableModule: Type<object> & {
  *
  * @experimental It can change in any release.
  */
-@Module({ providers: [InspectorService, LockReleases, JobRequests, DeclaredLocks, JobHistory, RecentEvents] })
+@Module({
+  providers: [InspectorService, LockReleases, JobRequests, DeclaredLocks, HiddenKeys, JobHistory, RecentEvents],
+})
 export class LockInspectorModule extends ConfigurableModule {
   @Inject(HttpAdapterHost) private readonly host!: HttpAdapterHost;
   @Inject(CONTROLLER) private readonly controller!: Type;

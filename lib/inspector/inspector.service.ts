@@ -5,15 +5,14 @@ import type { Backend } from '../core/engine/backend/backend.js';
 import { codeOf, isLockError, LockErrorCode, LockStoreError } from '../core/errors/index.js';
 import { canonicalKey, CLAIM_PREFIX, searchAsTyped, typeable, withoutWildcard } from '../core/keys/index.js';
 import { MAX_LISTED_ELECTIONS } from '../core/runtime/campaign.js';
-import { INSPECTOR_KEY } from '../jobs/durable/control.js';
 import { runKey } from '../jobs/durable/cursor.js';
 import { progressOf } from '../jobs/durable/job-inspection.js';
 import { listJobs, OperatedJob, type JobStatus } from '../jobs/job-operations.js';
 import { LockService } from '../lock.service.js';
 import { DeclaredLocks } from './declared-locks.js';
+import { HiddenKeys } from './hidden-keys.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector-options.js';
 import {
-  hashOf,
   lockRow,
   shownHolder,
   type HeldLock,
@@ -74,6 +73,7 @@ export class InspectorService {
   constructor(
     @Inject(LockService) private readonly locks: LockService,
     @Inject(DeclaredLocks) private readonly declared: DeclaredLocks,
+    @Inject(HiddenKeys) private readonly hidden: HiddenKeys,
     @Inject(JobHistory) private readonly history: JobHistory,
     @Inject(RecentEvents) private readonly events: RecentEvents,
     @Inject(INSPECTOR_SETTINGS) private readonly settings: InspectorSettings,
@@ -126,8 +126,8 @@ export class InspectorService {
   ): Promise<Snapshot<T>> {
     const backend = this.backend(store);
     const snapshot = this.snapshots.get(`${store}\n${what}`, async () => {
-      // Shows an outage, and after one timeout, even to a job that has nothing to read.
-      await this.snapshots.get(store, () => this.locks.runtime.engine.admin.inspect(backend, INSPECTOR_KEY));
+      // This also shows an outage to a job that has nothing to read, and ends a longer read after one timeout.
+      await this.snapshots.get(store, () => this.hidden.readSecret(backend));
       return load(backend);
     });
     try {
@@ -156,9 +156,10 @@ export class InspectorService {
     const pages = Math.max(1, Math.ceil(found.length / PAGE_SIZE));
     const shown = Math.min(page, pages - 1);
     const rows = found
-      .toSorted(ORDERS[order])
+      // A store may list in key order, which would place a hidden key between known ones.
+      .toSorted((a, b) => ORDERS[order](a, b) || (a.id < b.id ? -1 : 1))
       .slice(shown * PAGE_SIZE, (shown + 1) * PAGE_SIZE)
-      .map((lock) => lockRow(store, lock, this.nameOf(lock.key)));
+      .map((lock) => lockRow(store, lock, this.nameOf(store, lock.key)));
     const waiting = {
       calls: found.reduce((sum, lock) => sum + lock.waiting.calls, 0),
       isExact: !more && found.every((lock) => lock.waiting.isExact),
@@ -185,12 +186,9 @@ export class InspectorService {
     if (search !== '' && !templates.hasPrefix(search)) return this.findByKey(backend, typed);
     const [fixed = ''] = search.split('<');
     const result = await this.findByPrefix(backend, fixed);
-    // A store may list in key order, which would place a hidden key between known ones.
-    const found = result.found
-      .filter(({ key }) => search === '' || key === typed || templates.of(key)?.startsWith(search))
-      .map((lock) => ({ lock, hash: hashOf(lock.key) }))
-      .sort((a, b) => (a.hash < b.hash ? -1 : 1))
-      .map(({ lock }) => lock);
+    const found = result.found.filter(
+      ({ key }) => search === '' || key === typed || templates.of(key)?.startsWith(search),
+    );
     return { ...result, found };
   }
 
@@ -201,23 +199,26 @@ export class InspectorService {
   }
 
   private withWaiting(backend: Backend, lock: ListedKey): HeldLock {
-    return { ...lock, waiting: this.locks.runtime.engine.admin.waitingCalls(backend, lock) };
+    const id = this.settings.showKeys ? lock.key : this.hidden.nameOf(backend.name, lock.key);
+    return { ...lock, id, waiting: this.locks.runtime.engine.admin.waitingCalls(backend, lock) };
   }
 
   private backend(store: string): Backend {
     return this.locks.runtime.engine.backend(store, 'LockInspectorModule');
   }
 
-  private nameOf(key: string): ShownName {
+  private nameOf(store: string, key: string): ShownName {
     if (this.settings.showKeys) return { name: typeable(key), shows: 'key' };
     const template = this.declared.templates.of(key);
-    return template === undefined ? { name: hashOf(key), shows: 'hash' } : { name: template, shows: 'template' };
+    return template === undefined
+      ? { name: this.hidden.nameOf(store, key), shows: 'hash' }
+      : { name: template, shows: 'template' };
   }
 
   private leaders(store: string, elections: readonly { key: string }[]): Promise<Snapshot<ShownLeader[]>> {
     const rowOf = (key: string) => {
       const isShown = this.settings.showKeys || this.declared.templates.has(key);
-      return { name: isShown ? key : `hidden ${hashOf(key)}`, store };
+      return { name: isShown ? key : this.hidden.nameOf(store, key), store };
     };
     return this.read<ShownLeader[]>(
       store,
@@ -250,7 +251,7 @@ export class InspectorService {
     const { jobRuns, clock } = this.locks.runtime.engine;
     const runs = [...jobRuns].filter((run) => run.key === key && run.store === store);
     return {
-      name: this.settings.showKeys || job ? key : `hidden ${hashOf(key)}`,
+      name: this.settings.showKeys || job ? key : this.hidden.nameOf(store, key),
       store,
       lastTick: lastTick ?? null,
       nextTick: nextTick ?? null,

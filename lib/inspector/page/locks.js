@@ -28,7 +28,7 @@ export function showLocks({ locks, keys }, search, onRelease) {
     update: (row, lock) => {
       row.release = () => onRelease(lock);
       const [key, holder, age, remaining, waiting, mode, token, action] = row.cells;
-      write(key, lock.shows === 'hash' ? `hidden ${lock.name}` : lock.name);
+      write(key, lock.name);
       key.classList.toggle('hidden-key', lock.shows === 'hash');
       write(holder, holdersOf(lock));
       write(age, duration(lock.age));
