@@ -118,6 +118,12 @@ export interface Unavailable {
   readonly unavailable: string;
 }
 
+/** The response to an action. `key` is the key that the typed text has turned out to mean, as the page shows keys. */
+export interface Reply<Outcome> {
+  readonly outcome: Outcome;
+  readonly key?: string;
+}
+
 /** Stores list only the start of a long key. This much of it is the same in a listing and in an inspection. */
 const LISTED_KEY_LENGTH = 256;
 

@@ -5,9 +5,10 @@ import { HttpAdapterHost, type AbstractHttpAdapter } from '@nestjs/core';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { isObject } from '../core/options/index.js';
 import type { InspectorGuard } from './inspector-options.js';
+import type { Reply } from './inspector-state.js';
 import { InspectorService, LOCK_ORDERS, type LockOrder, type StateRequest } from './inspector.service.js';
 import { JOB_ACTIONS, JobRequests, type JobOutcome, type JobRequest } from './job-requests.js';
-import { isKey, LockReleases, type ReleaseOutcome, type ReleaseRequest } from './lock-releases.js';
+import { LockReleases, type ReleaseOutcome, type ReleaseRequest } from './lock-releases.js';
 import { PAGE_FILES } from './page-files.generated.js';
 
 /** The fields common to Express and Fastify requests. */
@@ -42,8 +43,7 @@ const TYPES = {
   svg: 'image/svg+xml',
 } as const;
 
-const STATUSES: Record<ReleaseOutcome | JobOutcome | 'cross-origin', number> = {
-  'cross-origin': 403,
+const STATUSES: Record<ReleaseOutcome | JobOutcome, number> = {
   done: 200,
   missing: 404,
   released: 200,
@@ -103,7 +103,7 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
 
     @Post('job')
     job(@Req() request: HttpRequest, @Res() response: unknown): Promise<void> {
-      return this.act(request, response, '{ action, store, key, tick }', (body, by) => {
+      return this.act(request, response, '{ action, store, key, name, tick }', (body, by) => {
         const wanted = readJobRequest(body, this.inspector.stores);
         return wanted && this.jobs.handle(wanted, by);
       });
@@ -114,13 +114,16 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
       request: HttpRequest,
       response: unknown,
       form: string,
-      handle: (body: unknown, by: string) => Promise<ReleaseOutcome | JobOutcome> | undefined,
+      handle: (body: unknown, by: string) => Promise<Reply<ReleaseOutcome | JobOutcome>> | undefined,
     ): Promise<void> {
-      const isAllowed = isSameOrigin(request.headers);
-      const outcome = isAllowed ? await handle(await jsonBody(request), senderOf(request)) : 'cross-origin';
-      if (isAllowed && outcome !== undefined) this.inspector.refresh();
-      if (outcome === undefined) this.send(response, 400, 'json', { message: `Send JSON of the form ${form}.` });
-      else this.send(response, STATUSES[outcome], 'json', { outcome });
+      if (!isSameOrigin(request.headers)) {
+        this.send(response, 403, 'json', { outcome: 'cross-origin' });
+        return;
+      }
+      const reply = await handle(await jsonBody(request), senderOf(request));
+      if (reply !== undefined) this.inspector.refresh();
+      if (reply === undefined) this.send(response, 400, 'json', { message: `Send JSON of the form ${form}.` });
+      else this.send(response, STATUSES[reply.outcome], 'json', reply);
     }
 
     /** Writes the response directly, because the application's interceptors may transform return values. */
@@ -190,12 +193,12 @@ function readReleaseRequest(body: unknown, stores: readonly StoreName[]): Releas
 /** Returns `undefined` if the body is invalid. */
 function readJobRequest(body: unknown, stores: readonly StoreName[]): JobRequest | undefined {
   if (!isObject(body)) return undefined;
-  const { action, store, key, tick, ...unknown } = body;
+  const { action, store, key, name = key, tick, ...unknown } = body;
   if (Object.keys(unknown).length > 0 || !isOneOf(JOB_ACTIONS, action) || !isOneOf(namesOf(stores), store))
     return undefined;
   const hasValidTick = action === 'rerun' ? typeof tick === 'number' : tick === undefined;
-  return isString(key) && isKey(key) && hasValidTick
-    ? { action, store, key, tick: tick as number | undefined }
+  return isString(key) && isString(name) && hasValidTick
+    ? { action, store, key, name, tick: tick as number | undefined }
     : undefined;
 }
 

@@ -212,13 +212,13 @@ export class InspectorService {
     const template = this.declared.templates.of(key);
     return template === undefined
       ? { name: this.hidden.nameOf(store, key), shows: 'hash' }
-      : { name: template, shows: 'template' };
+      : { name: typeable(template), shows: 'template' };
   }
 
   private leaders(store: string, elections: readonly { key: string }[]): Promise<Snapshot<ShownLeader[]>> {
     const rowOf = (key: string) => {
       const isShown = this.settings.showKeys || this.declared.templates.has(key);
-      return { name: isShown ? key : this.hidden.nameOf(store, key), store };
+      return { name: isShown ? typeable(key) : this.hidden.nameOf(store, key), store };
     };
     return this.read<ShownLeader[]>(
       store,
@@ -251,7 +251,7 @@ export class InspectorService {
     const { jobRuns, clock } = this.locks.runtime.engine;
     const runs = [...jobRuns].filter((run) => run.key === key && run.store === store);
     return {
-      name: this.settings.showKeys || job ? key : this.hidden.nameOf(store, key),
+      name: this.settings.showKeys || job ? typeable(key) : this.hidden.nameOf(store, key),
       store,
       lastTick: lastTick ?? null,
       nextTick: nextTick ?? null,

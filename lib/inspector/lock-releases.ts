@@ -3,10 +3,17 @@ import { holdersOf, type StoreHolder } from '../core/contract/index.js';
 import type { Backend } from '../core/engine/backend/backend.js';
 import { isLockError, LockErrorCode } from '../core/errors/index.js';
 import { escapingLogger } from '../core/escaping-logger.js';
-import { canonicalKey, CLAIM_PREFIX, MAX_KEY_LENGTH, unescaped, withoutNamespace } from '../core/keys/index.js';
+import {
+  canonicalKey,
+  CLAIM_PREFIX,
+  MAX_KEY_LENGTH,
+  typeable,
+  unescaped,
+  withoutNamespace,
+} from '../core/keys/index.js';
 import { toHolder } from '../core/runtime/inspection.js';
 import { LockService } from '../lock.service.js';
-import { acquisitionOf } from './inspector-state.js';
+import { acquisitionOf, type Reply } from './inspector-state.js';
 
 /** An operator's request to release a lock: the key as typed, and the acquisitions of the row that was selected. */
 export interface ReleaseRequest {
@@ -45,11 +52,15 @@ export class LockReleases {
   constructor(@Inject(LockService) private readonly locks: LockService) {}
 
   /** @param by the operator, as named in the audit log */
-  async release(request: ReleaseRequest, by: string): Promise<ReleaseOutcome> {
-    const { runtime } = this.locks;
-    const backend = runtime.backend({ store: request.store }, 'LockInspectorModule');
+  async release(request: ReleaseRequest, by: string): Promise<Reply<ReleaseOutcome>> {
+    const backend = this.locks.runtime.backend({ store: request.store }, 'LockInspectorModule');
     const selected = await this.select(backend, request).catch(ifUnavailable('unsent'));
-    if (typeof selected === 'string') return selected;
+    if (typeof selected === 'string') return { outcome: selected };
+    return { outcome: await this.evict(backend, selected, by), key: typeable(selected.key) };
+  }
+
+  private async evict(backend: Backend, selected: Selected, by: string): Promise<ReleaseOutcome> {
+    const { runtime } = this.locks;
     const { key, hasOthers } = selected;
     const holders = selected.holders
       .map(toHolder)
@@ -74,10 +85,8 @@ export class LockReleases {
     { key: typed, acquisitions }: ReleaseRequest,
   ): Promise<Selected | 'free' | 'other'> {
     const named = new Set(acquisitions);
-    const trimmed = typed.trim();
-    const spellings = [typed, unescaped(trimmed), withoutNamespace(trimmed, backend.store.description)];
     let isHeld = false;
-    for (const key of new Set(spellings.filter(isKey).map(canonicalKey))) {
+    for (const key of spellingsOf(typed, backend.store.description)) {
       const found = await this.locks.runtime.engine.admin.inspect(backend, key);
       if (found === undefined) continue;
       const all = holdersOf(found);
@@ -94,6 +103,13 @@ export class LockReleases {
 /** Whether a typed text can be the key of a lock. The claim of a job is none: its release could repeat a tick. */
 export const isKey = (text: string): boolean =>
   text !== '' && text.length <= MAX_KEY_LENGTH && !text.startsWith(CLAIM_PREFIX);
+
+/** Returns the keys that an operator can mean by a text. */
+export function spellingsOf(typed: string, storeDescription?: string): string[] {
+  const trimmed = typed.trim();
+  const spellings = [typed, unescaped(trimmed), withoutNamespace(trimmed, storeDescription)];
+  return [...new Set(spellings.filter(isKey).map(canonicalKey))];
+}
 
 function ifUnavailable<const T>(result: T): (error: unknown) => T {
   return (error) => {

@@ -1,5 +1,6 @@
 import { Inject, Injectable, type OnModuleInit } from '@nestjs/common';
 import type { LockEventSubject } from '../core/engine/reporting/lock-events.js';
+import { typeable } from '../core/keys/index.js';
 import { JobRegistry } from '../jobs/nest/job-registry.js';
 import { LockService } from '../lock.service.js';
 import { RunOnce } from '../nest/run-once.js';
@@ -70,7 +71,7 @@ export class RecentEvents implements OnModuleInit {
         const failures = sum?.failures ?? Array.from({ length: MINUTES }, () => 0);
         failures[MINUTES - 1 - (last - minute)] = failuresOf(counts);
         found.set(name, {
-          ...{ store, template, failures },
+          ...{ store, template: template && typeable(template), failures },
           acquired: counts.acquired + (sum?.acquired ?? 0),
           longestWait: Math.max(counts.longestWait, sum?.longestWait ?? 0),
           contended: counts.contended + (sum?.contended ?? 0),

@@ -1,6 +1,6 @@
 import { byId, write } from './dom.js';
 import { send } from './request.js';
-import { time } from './words.js';
+import { asTyped, subjectOf, time } from './words.js';
 
 const ACTIONS = {
   pause: ['Pause', 'No instance starts a run until it is resumed. A run that has started goes on.', 'is paused'],
@@ -12,7 +12,7 @@ const ACTIONS = {
   ],
 };
 const PROBLEMS = {
-  missing: 'Nothing was changed. No durable job has this key, or the tick is no longer listed.',
+  missing: 'Nothing was changed. This is not the key of the selected job, or the job or its tick is no longer listed.',
   unknown: 'The store did not confirm the request. Check the list, and try again.',
   'cross-origin': 'The request seemed to come from another site. A proxy must forward the Host header.',
 };
@@ -35,8 +35,9 @@ export class JobDialog {
 
   open({ name, store, status: { isKeyHidden } }, action, tick) {
     const [verb, effect] = ACTIONS[action];
-    this.#request = { action, store, key: isKeyHidden ? undefined : name, tick };
-    write(byId('job-title'), `${verb} ${name}${tick === undefined ? '' : `, tick ${time(tick)}`}?`);
+    this.#request = { action, store, name, key: isKeyHidden ? undefined : name, tick };
+    write(byId('job-title'), `${verb} ${tick === undefined ? '' : `the tick ${time(tick)} of `}this job?`);
+    write(byId('job-subject'), subjectOf(store, name));
     write(byId('job-effect'), effect);
     write(byId('job-problem'), '');
     write(this.#form.querySelector('[type=submit]'), verb);
@@ -48,14 +49,15 @@ export class JobDialog {
 
   async #send() {
     const request = this.#request;
-    const key = request.key ?? this.#input.value.trim();
+    const key = request.key ?? this.#input.value;
     const { body, problem } = await send('job', { ...request, key });
     const isShown = this.#request === request && this.#dialog.open;
+    const subject = subjectOf(request.store, body?.key ?? request.key ?? asTyped(key));
     if (body?.outcome === 'done') {
       if (isShown) this.#dialog.close();
-      return `${key} ${ACTIONS[request.action][2]}.`;
+      return `The job ${ACTIONS[request.action][2]}.\n${subject}`;
     }
     const text = PROBLEMS[body?.outcome] ?? problem;
-    return isShown ? write(byId('job-problem'), text) : `${key}: ${text}`;
+    return isShown ? write(byId('job-problem'), text) : `${text}\n${subject}`;
   }
 }

@@ -1,16 +1,15 @@
 import { byId, write } from './dom.js';
 import { send } from './request.js';
-import { duration } from './words.js';
+import { asTyped, duration, subjectOf } from './words.js';
 
 const NOTHING = 'Nothing was released.';
 const UNCERTAIN = 'The lock may or may not have been released. It is safe to try again: no later holder is evicted.';
 
 /** The outcomes that close the dialog. */
 const NEWS = {
-  released: (key) => `${key} was released.`,
-  partly: (key) => `The selected holders of ${key} were evicted. Those that have joined since still hold it.`,
-  ended: (key) =>
-    `${key} is no longer held by the selected holder. The store did not say whether this request ended it.`,
+  released: 'The lock was released.',
+  partly: 'The selected holders were evicted. Those that have joined since still hold the lock.',
+  ended: 'The selected holder no longer has the lock. The store did not say whether this request ended it.',
 };
 const PROBLEMS = {
   free: 'Nobody holds a lock with this key. Check what you typed; the lock may also have just been released.',
@@ -51,10 +50,8 @@ export class ReleaseDialog {
   open(lock, store) {
     this.#lock = { ...lock, store: store.name };
     const holder = lock.holders.map((each) => each.holder ?? 'an unknown holder').join(', ');
-    write(
-      byId('release-lock'),
-      `${lock.name}, held by ${holder}${lock.age === null ? '' : ` for ${duration(lock.age)}`}`,
-    );
+    const age = lock.age === null ? '' : ` for ${duration(lock.age)}`;
+    write(byId('release-lock'), `${subjectOf(store.name, lock.name)}\nHeld by ${holder}${age}`);
     write(byId('release-risk'), riskOf(lock, store));
     write(
       byId('release-label'),
@@ -86,10 +83,11 @@ export class ReleaseDialog {
       acquisitions: lock.acquisitions,
     });
     if (this.#pending === lock) this.#pending = undefined;
-    const news = NEWS[body?.outcome]?.(key.trim());
+    const subject = subjectOf(lock.store, body?.key ?? (lock.shows === 'key' ? lock.name : asTyped(key)));
+    const news = NEWS[body?.outcome] && `${NEWS[body.outcome]}\n${subject}`;
     const text = PROBLEMS[body?.outcome] ?? `${problem} ${isRefused ? NOTHING : UNCERTAIN}`;
     // The operator has not waited for the response.
-    if (this.#lock !== lock || !this.#dialog.open) return news ?? `${key.trim()}: ${text}`;
+    if (this.#lock !== lock || !this.#dialog.open) return news ?? `${text}\n${subject}`;
     this.#check();
     if (news === undefined) write(byId('release-problem'), text);
     else this.#dialog.close();

@@ -29,3 +29,9 @@ export const number = (value) => numbers.format(value);
 export const count = (value, one, many = `${one}s`) => `${number(value)} ${value === 1 ? one : many}`;
 
 export const outageOf = (store, { unavailable }) => `The store "${store}" is not responding (${unavailable}).`;
+
+/** It ends a message, where a long key can be cut off without hiding the outcome. */
+export const subjectOf = (store, key) => `Store "${store}", key ${key}`;
+
+/** Shows a typed key exactly, for a response that does not say which key it has meant. */
+export const asTyped = (text) => `typed as ${JSON.stringify(text)}`;
