@@ -6,6 +6,7 @@ import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
 import { ownersOf, toHolder } from '../core/runtime/inspection.js';
 import type { JobProgress } from '../jobs/durable/job-inspection.js';
 import type { JobStatus } from '../jobs/job-operations.js';
+import { readableKey } from '../sql-access/key-hash.js';
 import type { KnownJob, LastTick } from './job-history.js';
 import type { RecentTemplate } from './recent-events.js';
 
@@ -54,6 +55,7 @@ export interface ShownHolder {
 interface LockRow extends ShownName, ShownHolder {
   /** The same on each refresh and each instance. */
   readonly id: string;
+  readonly isPartial: boolean;
   readonly mode: LockMode['kind'];
   /** The maximum number of concurrent holders, or `null` if unlimited. */
   readonly limit: number | null;
@@ -66,6 +68,8 @@ interface LockRow extends ShownName, ShownHolder {
 /** A held key, with the calls that waited for it when it was read. */
 export interface HeldLock extends ListedKey {
   readonly id: string;
+  /** Whether the store has listed only a part of the key, which may then equal another key. */
+  readonly isPartial: boolean;
   readonly waiting: WaitingCalls;
 }
 
@@ -124,7 +128,7 @@ export interface Reply<Outcome> {
   readonly key?: string;
 }
 
-/** Stores list only the start of a long key. This much of it is the same in a listing and in an inspection. */
+/** This much of a key is the same in a listing and in an inspection. */
 const LISTED_KEY_LENGTH = 256;
 
 /**
@@ -132,14 +136,15 @@ const LISTED_KEY_LENGTH = 256;
  * key nor the owner token, which is random.
  */
 export function acquisitionOf(store: string, key: string, owner: string): string {
-  const acquisition = JSON.stringify([store, key.slice(0, LISTED_KEY_LENGTH), owner]);
+  const acquisition = JSON.stringify([store, readableKey(key).slice(0, LISTED_KEY_LENGTH), owner]);
   return hash('sha256', acquisition, 'base64url').slice(0, 12);
 }
 
 export function lockRow(store: string, lock: HeldLock, name: ShownName): LockRow {
-  const { id, key, limit = 1, waiting } = lock;
+  const { id, key, isPartial, limit = 1, waiting } = lock;
   return {
     id,
+    isPartial,
     ...name,
     ...shownHolder(lock),
     mode: modeOf(limit).kind,

@@ -1,5 +1,5 @@
 import { Inject, Injectable } from '@nestjs/common';
-import type { ListedKey } from '../core/contract/index.js';
+import { holdersOf, type ListedKey } from '../core/contract/index.js';
 import { within } from '../core/deadline.js';
 import type { Backend } from '../core/engine/backend/backend.js';
 import { codeOf, isLockError, LockErrorCode, LockStoreError } from '../core/errors/index.js';
@@ -9,10 +9,12 @@ import { runKey } from '../jobs/durable/cursor.js';
 import { progressOf } from '../jobs/durable/job-inspection.js';
 import { listJobs, OperatedJob, type JobStatus } from '../jobs/job-operations.js';
 import { LockService } from '../lock.service.js';
+import { mayBePartial, readableKey } from '../sql-access/key-hash.js';
 import { DeclaredLocks } from './declared-locks.js';
 import { HiddenKeys } from './hidden-keys.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector-options.js';
 import {
+  acquisitionOf,
   lockRow,
   shownHolder,
   type HeldLock,
@@ -169,11 +171,29 @@ export class InspectorService {
 
   private async findByPrefix(backend: Backend, prefix: string): Promise<SearchResult> {
     if (backend.store.list === undefined) return { ...(await this.findByKey(backend, prefix)), unlisted: true };
-    const request = { prefix: withoutWildcard(prefix), exclude: CLAIM_PREFIX, limit: MAX_LISTED_LOCKS };
-    const found = (await this.locks.runtime.engine.admin.list(backend, request)).map((lock) =>
-      this.withWaiting(backend, lock),
+    const start = withoutWildcard(prefix);
+    // A listing cannot tell such a key from those that differ only where it is cut.
+    const whole = readableKey(start) === start ? undefined : await this.findByKey(backend, prefix);
+    if (whole?.found.length) return whole;
+    const { admin } = this.locks.runtime.engine;
+    const request = {
+      prefix: start.slice(0, readableKey(start).length),
+      exclude: CLAIM_PREFIX,
+      limit: MAX_LISTED_LOCKS,
+    };
+    const listed = await admin.list(backend, request);
+    // A key is whole if its holder is found under it. Only a page of keys is checked, to limit the load.
+    const partial = new Set(listed.filter(({ key }) => mayBePartial(key)));
+    await Promise.all(
+      [...partial].slice(0, PAGE_SIZE).map(async (lock) => {
+        const found = await admin.inspect(backend, lock.key);
+        if (holdersOf(found).some(({ owner }) => owner === lock.owner)) partial.delete(lock);
+      }),
     );
-    return { found, more: found.length === MAX_LISTED_LOCKS, unlisted: false };
+    const found = listed
+      .filter((lock) => partial.has(lock) || lock.key.startsWith(canonicalKey(start)))
+      .map((lock) => this.heldLock(backend, lock, partial.has(lock)));
+    return { found, more: listed.length === MAX_LISTED_LOCKS, unlisted: false };
   }
 
   /**
@@ -194,13 +214,18 @@ export class InspectorService {
 
   private async findByKey(backend: Backend, key: string): Promise<SearchResult> {
     const lock = isKey(key) ? await this.locks.runtime.engine.admin.inspect(backend, key) : undefined;
-    const found = lock === undefined ? [] : [this.withWaiting(backend, { ...lock, key: canonicalKey(key) })];
+    const found = lock === undefined ? [] : [this.heldLock(backend, { ...lock, key: canonicalKey(key) })];
     return { found, more: false, unlisted: false };
   }
 
-  private withWaiting(backend: Backend, lock: ListedKey): HeldLock {
-    const id = this.settings.showKeys ? lock.key : this.hidden.nameOf(backend.name, lock.key);
-    return { ...lock, id, waiting: this.locks.runtime.engine.admin.waitingCalls(backend, lock) };
+  private heldLock(backend: Backend, lock: ListedKey, isPartial = false): HeldLock {
+    const { key, owner = '', waiters = 0 } = lock;
+    if (isPartial) {
+      const id = acquisitionOf(backend.name, key, owner);
+      return { ...lock, id, isPartial, waiting: { calls: waiters, isExact: false } };
+    }
+    const id = this.settings.showKeys ? key : this.hidden.nameOf(backend.name, key);
+    return { ...lock, id, isPartial, waiting: this.locks.runtime.engine.admin.waitingCalls(backend, lock) };
   }
 
   private backend(store: string): Backend {

@@ -11,10 +11,16 @@ export function keyHash(key: string): Buffer {
   return last.hash;
 }
 
+/** etcd and ZooKeeper list as much of a key. */
+const MAX_READABLE_LENGTH = 1_000;
+
 /** Returns a key for display in a text column: truncated, and with NUL (which PostgreSQL rejects) replaced. */
 export function readableKey(key: string): string {
-  return key.replaceAll('\0', '\u{FFFD}').slice(0, 1_000);
+  return key.replaceAll('\0', '\u{FFFD}').slice(0, MAX_READABLE_LENGTH);
 }
+
+/** Whether a listed key can be what {@link readableKey} has left of another one. */
+export const mayBePartial = (key: string): boolean => key.length === MAX_READABLE_LENGTH || key.includes('\u{FFFD}');
 
 /** {@link keyHash} and {@link readableKey} in hexadecimal, which is safe to inline in SQL. */
 export const hexHash = (key: string): string => keyHash(key).toString('hex');

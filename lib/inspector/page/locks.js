@@ -1,5 +1,5 @@
 import { byId, make, showAll, write } from './dom.js';
-import { count, duration, number } from './words.js';
+import { count, duration, keyOf, number } from './words.js';
 
 const MAX_SHOWN_HOLDERS = 4;
 const COLUMNS = [
@@ -28,7 +28,7 @@ export function showLocks({ locks, keys }, search, onRelease) {
     update: (row, lock) => {
       row.release = () => onRelease(lock);
       const [key, holder, age, remaining, waiting, mode, token, action] = row.cells;
-      write(key, lock.name);
+      write(key, keyOf(lock));
       key.classList.toggle('hidden-key', lock.shows === 'hash');
       write(holder, holdersOf(lock));
       write(age, duration(lock.age));

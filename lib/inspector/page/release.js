@@ -1,9 +1,10 @@
 import { byId, write } from './dom.js';
 import { send } from './request.js';
-import { asTyped, duration, subjectOf } from './words.js';
+import { asTyped, duration, keyOf, subjectOf } from './words.js';
 
 const NOTHING = 'Nothing was released.';
 const UNCERTAIN = 'The lock may or may not have been released. It is safe to try again: no later holder is evicted.';
+const PARTIAL_KEY = 'Take it from your data or logs, and write a NUL as \\u0000. Without it, stop the holder instead.';
 
 /** The outcomes that close the dialog. */
 const NEWS = {
@@ -48,14 +49,15 @@ export class ReleaseDialog {
    * @param store the store that the row was read from
    */
   open(lock, store) {
-    this.#lock = { ...lock, store: store.name };
+    this.#lock = { ...lock, store: store.name, isShown: lock.shows === 'key' && !lock.isPartial };
     const holder = lock.holders.map((each) => each.holder ?? 'an unknown holder').join(', ');
     const age = lock.age === null ? '' : ` for ${duration(lock.age)}`;
-    write(byId('release-lock'), `${subjectOf(store.name, lock.name)}\nHeld by ${holder}${age}`);
+    write(byId('release-lock'), `${subjectOf(store.name, keyOf(lock))}\nHeld by ${holder}${age}`);
     write(byId('release-risk'), riskOf(lock, store));
+    const hint = lock.isPartial ? `. ${PARTIAL_KEY}` : '';
     write(
       byId('release-label'),
-      lock.shows === 'key' ? 'Type the key to confirm' : 'Type the whole key, which this page does not show',
+      this.#lock.isShown ? 'Type the key to confirm' : `Type the whole key, which this page does not show${hint}`,
     );
     write(byId('release-problem'), '');
     this.#form.reset();
@@ -65,10 +67,10 @@ export class ReleaseDialog {
   }
 
   #check() {
-    const { shows, name } = this.#lock;
+    const { isShown, name } = this.#lock;
     const { value } = this.#input;
     const isKey = name === value.trim() || (name.startsWith('"') && JSON.parse(name) === value);
-    this.#submit.disabled = this.#pending === this.#lock || (shows === 'key' ? !isKey : value === '');
+    this.#submit.disabled = this.#pending === this.#lock || (isShown ? !isKey : value === '');
   }
 
   async #release() {
@@ -83,7 +85,7 @@ export class ReleaseDialog {
       acquisitions: lock.acquisitions,
     });
     if (this.#pending === lock) this.#pending = undefined;
-    const subject = subjectOf(lock.store, body?.key ?? (lock.shows === 'key' ? lock.name : asTyped(key)));
+    const subject = subjectOf(lock.store, body?.key ?? (lock.isShown ? lock.name : asTyped(key)));
     const news = NEWS[body?.outcome] && `${NEWS[body.outcome]}\n${subject}`;
     const text = PROBLEMS[body?.outcome] ?? `${problem} ${isRefused ? NOTHING : UNCERTAIN}`;
     // The operator has not waited for the response.

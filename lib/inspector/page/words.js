@@ -35,3 +35,6 @@ export const subjectOf = (store, key) => `Store "${store}", key ${key}`;
 
 /** Shows a typed key exactly, for a response that does not say which key it has meant. */
 export const asTyped = (text) => `typed as ${JSON.stringify(text)}`;
+
+export const keyOf = ({ name, isPartial }) =>
+  isPartial ? `${name}… (incomplete: the store lists only a part of this key)` : name;
