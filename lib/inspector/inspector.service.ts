@@ -2,7 +2,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import { holdersOf, type ListedKey } from '../core/contract/index.js';
 import { within } from '../core/deadline.js';
 import type { Backend } from '../core/engine/backend/backend.js';
-import { codeOf, isLockError, LockErrorCode, LockStoreError } from '../core/errors/index.js';
+import { codeOf, isLockError, LockErrorCode } from '../core/errors/index.js';
 import { canonicalKey, CLAIM_PREFIX, searchAsTyped, typeable, withoutWildcard } from '../core/keys/index.js';
 import { MAX_LISTED_ELECTIONS } from '../core/runtime/campaign.js';
 import { runKey } from '../jobs/durable/cursor.js';
@@ -135,9 +135,8 @@ export class InspectorService {
     try {
       return await within(snapshot, MAX_READ_MS, 'The inspector');
     } catch (error) {
-      if (!isLockError(error, LockErrorCode.Unavailable) && !(error instanceof LockStoreError)) throw error;
-      const code = error instanceof LockStoreError ? undefined : codeOf(error);
-      return { value: fallback({ unavailable: code ?? 'no response' }), readAt: performance.now() };
+      if (!isLockError(error, LockErrorCode.Unavailable) && !isLockError(error, LockErrorCode.Store)) throw error;
+      return { value: fallback({ unavailable: codeOf(error) ?? 'no response' }), readAt: performance.now() };
     }
   }
 
