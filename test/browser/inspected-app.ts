@@ -25,9 +25,9 @@ export class Shop {
     return orderId;
   }
 
-  @DistributedLock(['account:<from>', 'account:<to>'], { wait: 0 })
-  async transfer(from: number, to: number): Promise<number> {
-    return from + to;
+  @DistributedLock(['account:<payer>', 'account:<payee>'], { wait: 0 })
+  async transfer(payer: number, payee: number): Promise<number> {
+    return payer + payee;
   }
 
   @Interval(3_600_000)
@@ -41,6 +41,7 @@ export class Shop {
 interface Extras extends Pick<ModuleMetadata, 'imports' | 'providers'> {
   /** Stores besides the default one. */
   readonly stores?: Record<string, LockStore>;
+  readonly instance?: string;
 }
 
 /** An application with an inspector, and other instances of it, which share its locks. */
@@ -55,11 +56,11 @@ export class InspectedApp {
     adapter: AbstractHttpAdapter,
     store: LockStore,
     options: LockInspectorOptions = {},
-    { imports = [], providers = [], stores = {} }: Extras = {},
+    { imports = [], providers = [], stores = {}, instance = 'shop-1' }: Extras = {},
   ): Promise<InspectedApp> {
     @Module({
       imports: [
-        LockModule.forRoot({ stores: { default: store, ...stores }, instance: 'shop-1', shutdownTimeout: 0 }),
+        LockModule.forRoot({ stores: { default: store, ...stores }, instance, shutdownTimeout: 0 }),
         LockInspectorModule.forRoot({ ...options, guard: { canActivate: () => true } }),
         ...imports,
       ],

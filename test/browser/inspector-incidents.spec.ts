@@ -96,7 +96,7 @@ describe.each([
     await open(['order:7', ...keys.keys()], {}, path);
     for (const [key, shown] of keys) {
       await confirm(shown);
-      expect(await outcome()).toBe(`${shown} was released.`);
+      expect(await outcome()).toBe(`The lock was released.\nStore "default", key ${shown}`);
       expect(await locks.inspect(key)).toBeUndefined();
       await page.evaluate("document.getElementById('news').replaceChildren()");
     }
@@ -141,7 +141,7 @@ describe.each([
     await gate.reached;
     await page.keyboard.press('Escape');
     gate.open();
-    await page.locator('#news', { hasText: /^order:1: .*may or may not/ }).waitFor();
+    await page.locator('#news', { hasText: /may or may not.*Store "default", key order:1$/s }).waitFor();
   });
 
   it('confirms a release in view, also of a long key at the end of a list on a phone', async () => {
@@ -175,7 +175,7 @@ describe.each([
     await rows().last().getByRole('button').focus();
     const failing = jest.spyOn(store, 'list').mockImplementation(down);
     await banner().waitFor();
-    expect(await banner().innerText()).toMatch(/^The store is not responding.*Retrying\.$/);
+    expect(await banner().innerText()).toMatch(/^The store "default" is not responding.*Retrying\.$/);
     expect(await isInView(banner())).toBe(true);
     expect(await page.locator('#age').innerText()).toMatch(/as of \d+ s ago/);
     expect(await page.locator('#rows button:enabled').count()).toBe(0);

@@ -87,7 +87,7 @@ describe.each([
     expect(await page.locator('#jobs').innerText()).toMatch(
       /settlement\s+no tick since shop-1 started\s+runs now on shop-2/,
     );
-    expect(await page.locator('#recent li').first().innerText()).toMatch(/account:<from>\s+6 calls gave up/);
+    expect(await page.locator('#recent li').first().innerText()).toMatch(/account:<payer>\s+6 calls gave up/);
     expect(await barriersOf(page)).toEqual([]);
     const phone = await browser.open(inspected.url, PHONE);
     await rowOf(phone, 'account:7').waitFor();
@@ -103,6 +103,7 @@ describe.each([
         .replace(/\s+Pause job$/, '')
         .replaceAll(/(\w+ \d+, \d+, )?\d\d:\d\d:\d\d [\w+:-]*\w/g, 'T')
         .replace(/\d+ ticks/, 'N ticks')
+        .replace(/for \d.*/, 'for D')
         .split('\n');
     };
     for (const options of [undefined, PHONE]) {
@@ -118,18 +119,20 @@ describe.each([
         'payouts',
         'tick T, attempt 1 on shop-1: failed, to be retried',
         ...waiting,
+        'last failure seen by shop-1: T',
       ]);
       expect(await linesOf(page, 'reminders', /\d ticks/)).toEqual([
         'reminders',
         'tick T, attempt 1 on shop-1: in progress',
         ...waiting,
-        'runs now on shop-1',
+        'runs now on shop-1, for D',
       ]);
       expect(await barriersOf(page)).toEqual([]);
     }
     const page = await browser.open(inspected.url);
     await inspected.app.get(LockService).forceRelease(runKey('reminders'));
-    expect(await linesOf(page, 'reminders', /interrupted/)).not.toContain('runs now on shop-1');
+    // The method goes on without its lock.
+    expect(await linesOf(page, 'reminders', /interrupted/)).toContain('runs now on shop-1, for D');
   });
 
   it.each([true, false])(
@@ -149,7 +152,7 @@ describe.each([
         if (!showKeys) await page.getByRole('dialog').getByRole('textbox').fill(key);
         expect(await barriersOf(page)).toEqual([]);
         await page.getByRole('dialog').getByRole('button', { name: action }).click();
-        await page.getByText(`${key} ${news}`).waitFor();
+        await page.getByText(`The job ${news}. Store "default", key ${key}`).waitFor();
       };
       await act('Pause', 'is paused');
       await act('Rerun', 'will run the tick again');
@@ -210,7 +213,7 @@ describe.each([
     expect(await page.getByRole('dialog').innerText()).toMatch(/shop-2, shop-3.*All 2 holders lose the lock/s);
     await page.keyboard.type('report');
     await page.keyboard.press('Enter');
-    await page.getByText('report was released').waitFor();
+    await page.getByText('The lock was released. Store "default", key report').waitFor();
     expect(await locks.inspect('report')).toBeUndefined();
   });
 

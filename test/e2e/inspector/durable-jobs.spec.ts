@@ -12,7 +12,7 @@ import {
   type OnOneInstanceOptions,
 } from '../../../lib/index.js';
 import { LockInspectorModule } from '../../../lib/inspector/index.js';
-import type { InspectorState, LocksPage, ShownJob } from '../../../lib/inspector/inspector-state.js';
+import type { InspectorState, LocksPage } from '../../../lib/inspector/inspector-state.js';
 import { InspectorService } from '../../../lib/inspector/inspector.service.js';
 import { runKey } from '../../../lib/jobs/durable/cursor.js';
 import { progressOf } from '../../../lib/jobs/durable/job-inspection.js';
@@ -35,6 +35,7 @@ beforeEach(() => {
 const fail = () => Promise.reject(new Error('the bank is down'));
 const hang = () => new Promise(() => undefined);
 const CATCH_UP = { catchUp: '1d' };
+const IDLE = { store: 'default', lastFailure: null, ownRuns: null };
 const NO_BACKLOG = { since: null, ticks: 0, isExact: true };
 
 const everyMinute = (disabled = false) => Cron('0 * * * * *', { name: 'settle', disabled });
@@ -58,7 +59,7 @@ function stateOf(app: TestingModule): Promise<InspectorState> {
   return app.get(InspectorService).state({ store: 'default', prefix: '', order: 'age', page: 0 });
 }
 
-const shownJob = async (app: TestingModule) => ((await stateOf(app)).jobs as readonly ShownJob[])[0]!;
+const shownJob = async (app: TestingModule) => (await stateOf(app)).jobs[0]!;
 const progress = async (app: TestingModule) => (await shownJob(app)).progress;
 
 /** Lets an instance run the tick of minute 1, and no instance any other until the minute `end`. */
@@ -110,11 +111,11 @@ describe('the state of a durable job', () => {
   });
 
   it('is not interrupted if its run ends between two requests of the inspector', async () => {
-    work = () => elapse(10_000);
+    work = () => elapse(7_000);
     await start('a', settle(CATCH_UP));
     const { store } = fleet.locks.options;
     const inspect = async (key: string) => {
-      if (key === runKey('settle')) await elapse(10_000);
+      if (key === runKey('settle')) await elapse(3_000);
       return store.inspect(key);
     };
     const viewer = await start('b', settle(CATCH_UP, everyMinute(true)), { store: fleet.storeWith({ inspect }) });
@@ -149,8 +150,9 @@ describe('the state of a durable job', () => {
     const app = await start('a', settle({}));
     await advanceTo(minute(2.5));
     expect(await shownJob(app)).toEqual({
+      ...IDLE,
       name: 'settle',
-      lastTick: { time: minute(2), instance: 'a', overlapped: false },
+      lastTick: { time: minute(2), instance: 'a', outcome: 'succeeded' },
       nextTick: minute(3),
     });
   });
@@ -159,7 +161,7 @@ describe('the state of a durable job', () => {
     const app = await start('a', settle(CATCH_UP));
     await advanceTo(minute(1.5));
     fleet.locks.unavailable();
-    expect((await stateOf(app)).jobs).toEqual({ unavailable: 'no response' });
+    expect(await shownJob(app)).toMatchObject({ name: 'settle', unavailable: 'no response' });
     fleet.locks.available();
     expect(await progress(app)).toMatchObject({ lastSuccess: minute(1) });
   });
@@ -247,7 +249,7 @@ describe('a job of runJob()', () => {
     return app;
   }
 
-  const report = async (app: TestingModule) => ((await stateOf(app)).jobs as readonly ShownJob[])[1]!;
+  const report = async (app: TestingModule) => (await stateOf(app)).jobs[1]!;
 
   it('has its progress, under a hidden name', async () => {
     const app = await startReports(() => CATCH_UP);
@@ -257,7 +259,7 @@ describe('a job of runJob()', () => {
     expect(await report(app)).toMatchObject({
       name: expect.stringMatching(/^hidden \w{12}$/),
       running: { holder: 'a' },
-      progress: { state: 'running', lastSuccess: minute(1), backlog: { since: minute(3), ticks: 1, isExact: false } },
+      progress: { state: 'running', lastSuccess: minute(1), backlog: { since: minute(3), ticks: 2, isExact: false } },
     });
     const state = await stateOf(app);
     expect((state.locks as LocksPage).rows).toMatchObject([{ shows: 'hash', holder: 'a' }]);
@@ -271,8 +273,9 @@ describe('a job of runJob()', () => {
     options = {};
     await advanceTo(minute(3.5));
     expect(await report(app)).toEqual({
+      ...IDLE,
       name: expect.any(String),
-      lastTick: { time: minute(3), instance: 'a', overlapped: false },
+      lastTick: { time: minute(3), instance: 'a', outcome: 'succeeded' },
       nextTick: null,
     });
   });

@@ -228,13 +228,14 @@ slowAfterFirst(describe, http1Platforms)('the inspector on %s', (platform, { ada
     expect([row.age, row.remaining]).toEqual([expect.any(Number), expect.any(Number)]);
     expect(row.token).toMatch(/^\d+$/);
     expect(shown.locks.rows.filter(({ shows }: { shows: string }) => shows === 'hash')).toHaveLength(1);
-    expect(shown.leaders).toEqual([{ name: 'price-feed', holder: expect.objectContaining({ holder: 'shop-1' }) }]);
     const here = expect.objectContaining({ holder: 'shop-1' });
-    const lastTick = { time: tick.getTime(), instance: 'shop-1', overlapped: false };
+    expect(shown.leaders).toEqual([{ name: 'price-feed', store: 'default', holder: here }]);
+    const lastTick = { time: tick.getTime(), instance: 'shop-1', outcome: 'succeeded' };
+    const idle = { store: 'default', nextTick: null, lastFailure: null, ownRuns: null };
     expect(shown.jobs).toEqual([
-      { name: 'nightly-export', lastTick, nextTick: null },
-      { name: 'import', lastTick: null, nextTick: null, running: here },
-      { name: expect.stringMatching(/^hidden /), lastTick, nextTick: null },
+      { name: 'nightly-export', lastTick, ...idle },
+      { name: 'import', lastTick: null, ...idle, running: here },
+      { name: expect.stringMatching(/^hidden /), lastTick, ...idle },
     ]);
     const contended = shown.recent.filter(({ contended }: { contended: number }) => contended > 0);
     expect(contended).toMatchObject([{ template: 'order:<id>', acquired: 0, contended: 1, lost: 0 }]);
@@ -523,11 +524,12 @@ slowAfterFirst(describe, http1Platforms)('the inspector on %s', (platform, { ada
   });
 });
 
-it('hashes hidden keys differently in each process, so that guesses cannot be hashed elsewhere', async () => {
+it('hashes hidden keys with a random secret even before it has read a shared one, so that guesses cannot be hashed elsewhere', async () => {
   const hashes = new Set<string>();
   for (const _ of [1, 2]) {
     await jest.isolateModulesAsync(async () => {
-      hashes.add((await import('../../../lib/inspector/inspector-state.js')).hashOf(KEY));
+      const { HiddenKeys } = await import('../../../lib/inspector/hidden-keys.js');
+      hashes.add(new HiddenKeys(fakeLockService(), { showKeys: false }).nameOf('default', KEY));
     });
   }
   expect(hashes.size).toBe(2);

@@ -4,7 +4,7 @@ import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
 import { LockModule, LockService, OnOneInstance } from '../../../lib/index.js';
 import { LockInspectorModule } from '../../../lib/inspector/index.js';
-import type { LocksPage, ShownJob } from '../../../lib/inspector/inspector-state.js';
+import type { LocksPage } from '../../../lib/inspector/inspector-state.js';
 import { InspectorService } from '../../../lib/inspector/inspector.service.js';
 import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { silent } from '../../support/fakes/silent-logger.js';
@@ -69,11 +69,12 @@ it('shows each job once, with its ticks and its instance', async () => {
   const state = await apps[1]!.get(InspectorService).state({ store: 'default', prefix: '', order: 'age', page: 0 });
   expect((state.locks as LocksPage).total).toBe(20);
 
-  const jobs = state.jobs as readonly ShownJob[];
+  const { jobs } = state;
   expect(jobs.map(({ name }) => name)).toEqual(JOBS);
   for (const { name, lastTick, nextTick } of jobs) {
     await until(() => runners.has(`${name} ${lastTick!.time}`));
-    expect(lastTick!.instance).toBe(runners.get(`${name} ${lastTick!.time}`));
+    // The claim of a tick that has just fired may still be in flight.
+    if (lastTick!.outcome !== 'due') expect(lastTick!.instance).toBe(runners.get(`${name} ${lastTick!.time}`));
     expect(nextTick).toBeGreaterThanOrEqual(before);
   }
 });

@@ -2,6 +2,7 @@
 import { describe, expect, it, jest } from '@jest/globals';
 import { Test } from '@nestjs/testing';
 import request from 'supertest';
+import { typeable } from '../../../lib/core/keys/index.js';
 import { createLockService, LockModule, type AcquireOptions, type LockStore } from '../../../lib/index.js';
 import { LockInspectorModule } from '../../../lib/inspector/index.js';
 import type { LocksPage } from '../../../lib/inspector/inspector-state.js';
@@ -20,26 +21,29 @@ const SOON_MS = 7_000;
 
 const cleanUps = useCleanUps();
 
-async function startPage(store: LockStore) {
-  const imports = [LockModule.forRoot({ store }), LockInspectorModule.forRoot({ guard: { canActivate: () => true } })];
+async function startPage(store: LockStore, showKeys = false) {
+  const inspector = LockInspectorModule.forRoot({ guard: { canActivate: () => true }, showKeys });
+  const imports = [LockModule.forRoot({ store }), inspector];
   const app = (await Test.createTestingModule({ imports }).setLogger(silent).compile()).createNestApplication();
   cleanUps.push(() => app.close());
   await app.listen(0, '127.0.0.1');
   const post = (path: string, body: object) =>
     request(app.getHttpServer()).post(`/locks/${path}`).set('sec-fetch-site', 'same-origin').send(body);
+  const search = async (prefix: string) => ((await post('state', { prefix })).body.locks as LocksPage).rows;
   return {
-    select: async (key: string) => ((await post('state', { prefix: key })).body.locks as LocksPage).rows[0]!,
+    search,
+    select: async (key: string) => (await search(key))[0]!,
     release: async (key: string, { acquisitions }: LocksPage['rows'][number]) =>
       (await post('release', { store: 'default', key, acquisitions })).body.outcome as string,
   };
 }
 
 function onStore(name: string, create: () => LockStore): void {
-  async function setUp() {
+  async function setUp(showKeys?: boolean) {
     const store = create();
     const locks = await createLockService({ store: create(), logger: false, shutdownTimeout: 0 });
     cleanUps.push(() => locks.close());
-    const page = await startPage(store);
+    const page = await startPage(store, showKeys);
     const key = `order:${newOwner()}`;
     return {
       store,
@@ -74,6 +78,37 @@ function onStore(name: string, create: () => LockStore): void {
       expect(await outcome).toBe('ended');
       expect(await next.release()).toBe(true);
     });
+
+    it('has the same row on each instance, whose ID is not derived from the hidden key alone', async () => {
+      const { store, page, key, acquire } = await setUp();
+      await acquire();
+      const { id } = await page.select(key);
+      expect((await (await startPage(create())).select(key)).id).toBe(id);
+      if (name === 'memory') return;
+      expect(await store.forceRelease('<tick>:<inspector>')).toBe(true);
+      expect((await (await startPage(create())).select(key)).id).not.toBe(id);
+    });
+
+    if (create().list) {
+      const cuts = ['PostgreSQL', 'MySQL', 'etcd', 'ZooKeeper'].includes(name);
+      it.each([
+        ['is long', 'x'.repeat(1_500), (key: string) => key.slice(0, 1_000), cuts],
+        ['has a NUL', '\0', (key: string) => key.replace('\0', '\u{FFFD}'), ['PostgreSQL', 'MySQL'].includes(name)],
+      ])('tells a key that %s from the key that a listing may turn it into', async (_, end, listed, isPartial) => {
+        const { store, page, key: prefix, acquire } = await setUp(true);
+        const [key, twin] = [prefix + end, listed(prefix + end)];
+        const [lock, other] = [await acquire({}, key), await acquire({}, twin)];
+        const rows = await page.search(prefix);
+        const whole = await page.select(key);
+        const row = rows.find(({ acquisitions }) => acquisitions![0] === whole.acquisitions![0])!;
+        expect(whole).toMatchObject({ name: typeable(key), isPartial: false });
+        expect(rows.map((each) => each.isPartial)).toEqual(rows.map((each) => isPartial && each === row));
+        expect(new Set(rows.map(({ id }) => id)).size).toBe(2);
+        expect(await page.release(twin, row)).toBe('other');
+        expect(await page.release(typeable(key), row)).toBe('released');
+        expect([await store.inspect(lock.key), await other.release()]).toEqual([undefined, true]);
+      });
+    }
 
     const modes = create().modes.includes('permits') ? [{}, { permits: 2 }] : [{}];
     it.each(modes)("frees the key for a waiter in the holder's process, with %j", async (mode) => {
