@@ -12,7 +12,6 @@ import { literalsOf, Templates } from './templates.js';
 /** Collects the key templates that the application declares. */
 @Injectable()
 export class DeclaredLocks implements OnModuleInit {
-  /** The names that may be shown while keys are hidden. */
   readonly templates = new Templates();
 
   constructor(
@@ -43,10 +42,7 @@ export class DeclaredLocks implements OnModuleInit {
     }
   }
 
-  /**
-   * Returns the template of an event unless it may contain data: `campaign()`, for example, reports its key as the
-   * template.
-   */
+  /** Returns the template of an event unless it may contain data, as that of `campaign()` does. */
   publicTemplate({ key, template }: LockEventSubject): string | undefined {
     if (template === undefined || this.templates.has(template)) return template;
     return literalsOf(template).length > 1 && !key.includes(template) ? template : undefined;

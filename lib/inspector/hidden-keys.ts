@@ -7,7 +7,7 @@ import { LockService } from '../lock.service.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector-options.js';
 
 const SECRET_TTL_MS = 24 * 3_600_000;
-/** The secret for a store that no other process can reach, or whose secret could not be read. */
+/** For a store that no other process can reach, or whose secret is not known. */
 const OWN_SECRET = randomBytes(32);
 
 /**
@@ -28,7 +28,6 @@ export class HiddenKeys {
     return `hidden ${hmac.digest('hex').slice(0, 12)}`;
   }
 
-  /** @throws LockUnavailableError if the store cannot be read */
   async readSecret(backend: Backend): Promise<void> {
     const { admin, claims } = this.locks.runtime.engine;
     let found = await admin.inspect(backend, INSPECTOR_KEY);

@@ -2,7 +2,6 @@ import type { CanActivate, ConfigurableModuleAsyncOptions, ModuleMetadata, Type 
 import { hasMethod, optionError, readOptions, rules, type RulesFor, type Values } from '../core/options/index.js';
 import { show } from '../utils/show.js';
 
-/** A guard class or instance, as accepted by `@UseGuards()`. */
 export type InspectorGuard = Type<CanActivate> | CanActivate;
 
 /**
@@ -12,14 +11,9 @@ export type InspectorGuard = Type<CanActivate> | CanActivate;
  */
 export interface LockInspectorOptions {
   /**
-   * Whether the page shows keys, which may contain personal data, instead of templates such as `order:<orderId>`.
-   *
-   * While keys are hidden, a lock without a known template is shown as an opaque hash. So are names that are supplied
-   * at run time, such as the key of a `campaign()` or a `runJob()`, or a `template` without a placeholder. The search
-   * takes the start of a template or a complete key, and neither it nor the order of the rows reveals a part of a key.
-   * The errors of a job's failed ticks are hidden too.
-   *
-   * The page never shows owner tokens, or the addresses and passwords of stores.
+   * Whether the page shows keys and the errors of jobs, which may contain personal data. Otherwise it shows templates
+   * such as `order:<orderId>`, or else opaque hashes, and its search takes the start of a template or a complete key.
+   * It never shows owner tokens, or the addresses of stores.
    *
    * @default false
    */
@@ -27,24 +21,21 @@ export interface LockInspectorOptions {
 }
 
 /**
- * The options that define the route. With `forRootAsync()`, pass them next to `useFactory` instead of returning them
- * from it.
+ * The options that define the route. With `forRootAsync()`, pass them next to `useFactory`.
  *
  * @experimental It can change in any release.
  */
 export interface InspectorRoute {
   /**
-   * The path of the page, after the application's global prefix. The page also works behind a proxy that adds a prefix.
+   * The path of the page, after the application's global prefix.
    *
    * @default 'locks'
    */
   readonly path?: string;
   /**
-   * The guard or guards that control access to the page. If a global guard or a proxy already admits only operators,
-   * pass `{ canActivate: () => true }`. A guard that admits every signed-in user is not enough.
-   *
-   * Browsers send cookies and Basic credentials automatically, but not bearer tokens. The log of a release names the
-   * `username`, `email`, `name`, `sub` or `id` of `request.user`, if the guard sets it.
+   * The guard or guards that must admit only operators, not every signed-in user. Browsers send cookies and Basic
+   * credentials, but no bearer tokens. The log of a release names the `username`, `email`, `name`, `sub` or `id` of
+   * `request.user`.
    */
   readonly guard: InspectorGuard | readonly InspectorGuard[];
   /** The modules that export the guard's dependencies. */
@@ -52,8 +43,8 @@ export interface InspectorRoute {
 }
 
 /**
- * The options of `LockInspectorModule.forRootAsync()`. Set `useFactory` to a function that returns the
- * {@link LockInspectorOptions}, or `useClass` or `useExisting` to a class whose `createLockInspectorOptions()` does.
+ * The options of `LockInspectorModule.forRootAsync()`. A class for `useClass` or `useExisting` implements
+ * `createLockInspectorOptions()`.
  *
  * @experimental It can change in any release.
  */
@@ -69,7 +60,6 @@ export const INSPECTOR_SETTINGS = Symbol('nestjs-distributed-lock:inspector');
 
 export type InspectorSettings = Values<typeof RULES>;
 
-/** @throws LockOptionsError when an option is unknown or invalid */
 export function readInspectorOptions(options: unknown): InspectorSettings {
   return readOptions({ callSite: CALL_SITE, example: "{ path: '/locks', guard: OperatorGuard }" }, RULES, options);
 }
@@ -79,7 +69,6 @@ export function readPath(path: unknown): string {
   return name(path, 'path', CALL_SITE).replace(/^\/|\/$/g, '');
 }
 
-/** @throws LockOptionsError unless `guard` is a guard, or a non-empty list of them */
 export function readGuards(guard: unknown): readonly InspectorGuard[] {
   const guards: unknown[] = [guard].flat();
   const wrong = guards.findIndex((each) => !isGuard(each));

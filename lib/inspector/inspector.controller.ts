@@ -22,7 +22,7 @@ interface HttpRequest {
   readonly body: unknown;
 }
 
-/** The default limit of Express's JSON parser. */
+/** Express's default limit. */
 const MAX_BODY_BYTES = 100 * 1024;
 
 const HEADERS = {
@@ -55,7 +55,7 @@ const STATUSES: Record<ReleaseOutcome | JobOutcome, number> = {
   unknown: 504,
 };
 
-/** Creates the controller class, because its path and guards are known only when the module is configured. */
+/** The controller's path and guards are known only when the module is configured. */
 export function inspectorController(path: string, guards: readonly InspectorGuard[]): Type {
   @Controller({ path, version: VERSION_NEUTRAL })
   @UseGuards(...guards)
@@ -70,8 +70,7 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
     /** {@link routePage} sets its paths. */
     @Get()
     page(@Req() { url, originalUrl = url }: HttpRequest, @Res() response: unknown): void {
-      // Links are relative, because a proxy may strip the start of the path. They use the configured path, never the
-      // request's.
+      // Links are relative, because a proxy may strip a prefix. They never copy the request's path.
       const address = originalUrl.replace(/\?.*/s, '');
       const folder = address.endsWith('/') ? '' : `${path.slice(path.lastIndexOf('/') + 1)}/`;
       this.send(response, 200, 'html', PAGE_FILES['inspector.html'].replaceAll('{folder}', folder));
@@ -84,7 +83,7 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
       else this.send(response, 404, 'json', { message: 'Not Found' });
     }
 
-    /** Uses POST, so that searched keys do not appear in access logs. */
+    /** POST keeps searched keys out of access logs. */
     @Post('state')
     async state(@Req() request: HttpRequest, @Res() response: unknown): Promise<void> {
       const wanted = readStateRequest(await jsonBody(request), this.inspector.stores);
@@ -126,7 +125,7 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
       else this.send(response, STATUSES[reply.outcome], 'json', reply);
     }
 
-    /** Writes the response directly, because the application's interceptors may transform return values. */
+    /** Bypasses the application's interceptors, which may transform return values. */
     private send(response: unknown, status: number, type: keyof typeof TYPES, body: unknown): void {
       const { httpAdapter } = this.host;
       for (const [name, value] of Object.entries(HEADERS)) httpAdapter.setHeader(response, name, value);
@@ -137,15 +136,14 @@ export function inspectorController(path: string, guards: readonly InspectorGuar
   return LockInspectorController;
 }
 
-/** The router options of Fastify, which its version 5 has moved to `routerOptions`. */
+/** Fastify 5 has moved these to `routerOptions`. */
 interface FastifyConfig {
   readonly ignoreTrailingSlash?: boolean;
   readonly routerOptions?: FastifyConfig;
 }
 
 /**
- * Gives the page a second route, with a trailing slash, if the router distinguishes the two. Fastify does by default,
- * and otherwise refuses that route as a duplicate.
+ * Adds a route with a trailing slash if the router distinguishes the two. Otherwise Fastify refuses it as a duplicate.
  */
 export function routePage({ prototype }: Type, adapter: AbstractHttpAdapter): void {
   const config =
@@ -156,22 +154,18 @@ export function routePage({ prototype }: Type, adapter: AbstractHttpAdapter): vo
   Get(isStrict ? ['/', '//'] : '/')(prototype as object, 'page', descriptor);
 }
 
-/**
- * Protects against CSRF. Browsers send `Sec-Fetch-Site` only over HTTPS and on localhost, so `Origin` is the fallback.
- */
+/** Protects against CSRF. Browsers send `Sec-Fetch-Site` only over HTTPS and on localhost. */
 function isSameOrigin({ host, origin, 'sec-fetch-site': site }: IncomingHttpHeaders): boolean {
   if (site !== undefined) return site === 'same-origin';
   return origin !== undefined && URL.canParse(origin) && new URL(origin).host === host;
 }
 
-/** Describes the sender of a request for the log: the user that a guard has attached, if any, and the IP address. */
 function senderOf({ user, ip }: HttpRequest): string {
   const { username, email, name, sub, id } = Object(user) as Record<string, unknown>;
   const known = [username, email, name, sub, id, user].find((each) => ['string', 'number'].includes(typeof each));
   return `${known === undefined ? 'Somebody' : JSON.stringify(known)} from ${ip ?? 'an unknown address'}`;
 }
 
-/** Returns `undefined` if the body is invalid. */
 function readStateRequest(body: unknown, stores: readonly StoreName[]): StateRequest | undefined {
   if (!isObject(body)) return undefined;
   const { store = stores[0]?.name, prefix = '', order = 'age', page = 0, ...unknown } = body;
@@ -181,7 +175,6 @@ function readStateRequest(body: unknown, stores: readonly StoreName[]): StateReq
   return { store, prefix, order, page: Number(page) };
 }
 
-/** Returns `undefined` if the body is invalid. */
 function readReleaseRequest(body: unknown, stores: readonly StoreName[]): ReleaseRequest | undefined {
   if (!isObject(body)) return undefined;
   const { store, key, acquisitions, ...unknown } = body;
@@ -190,7 +183,6 @@ function readReleaseRequest(body: unknown, stores: readonly StoreName[]): Releas
   return Array.isArray(acquisitions) && acquisitions.every(isString) ? { store, key, acquisitions } : undefined;
 }
 
-/** Returns `undefined` if the body is invalid. */
 function readJobRequest(body: unknown, stores: readonly StoreName[]): JobRequest | undefined {
   if (!isObject(body)) return undefined;
   const { action, store, key, name = key, tick, ...unknown } = body;
@@ -208,11 +200,7 @@ const isString = (value: unknown): value is string => typeof value === 'string' 
 
 const isOneOf = <T extends string>(known: readonly T[], value: unknown): value is T => known.includes(value as T);
 
-/**
- * Reads the body of an Express or Fastify request, whether the application has a JSON parser, a raw parser or none.
- *
- * @returns `undefined` if the body is not JSON, is incomplete or is too large
- */
+/** Works with a JSON parser, a raw parser or none. Returns `undefined` unless the body is JSON within the limit. */
 async function jsonBody(request: HttpRequest): Promise<unknown> {
   if (!/^application\/json\b/i.test(request.headers['content-type'] ?? '')) return undefined;
   try {

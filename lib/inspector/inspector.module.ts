@@ -37,7 +37,7 @@ const definition = new ConfigurableModuleBuilder<LockInspectorOptions>({
       const controller = inspectorController(readPath(path), readGuards(guard));
       return {
         ...module,
-        // Nest puts the imports of forRootAsync() in the module. Only its older versions repeat them in the extras.
+        // Only older versions of Nest repeat the imports of forRootAsync() in the extras.
         imports: [DiscoveryModule, LockJobsModule, ...(module.imports ?? imports)],
         controllers: [controller],
         providers: [...(module.providers ?? []), settings, { provide: CONTROLLER, useValue: controller }],
@@ -53,24 +53,14 @@ const ConfigurableModule: Type<object> & {
 } = definition.ConfigurableModuleClass;
 
 /**
- * Serves a page on which operators see held locks, leaders, jobs and recent contention, and can force-release a lock,
- * and pause, resume or rerun a durable job. Import
- * `LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })` in the root module. It works on Express,
- * Fastify and `@nestjs/platform-node`.
+ * Serves a page on which operators see locks, leaders, jobs and contention, release locks, and operate durable jobs.
+ * Import `LockInspectorModule.forRoot({ path: '/locks', guard: OperatorGuard })` in the root module.
  *
- * The page lists up to 10,000 locks, 100 at a time. A search prefix can end with `*`. If the store cannot list its
- * keys, as with Redlock, enter a complete key. A key with invisible characters is shown as a JSON string, and any key
- * can be typed in that form. If a refresh fails, the last rows stay in grey, and cannot be released.
+ * It lists up to 10,000 locks, 100 elections, 100 jobs of `runJob()`, and 100 unknown jobs that are paused or have
+ * failed ticks. It counts up to 200 templates a minute, and a backlog of up to 100 ticks.
  *
- * It lists the jobs that the serving instance schedules, up to 100 jobs of `runJob()`, up to 100 others of the selected
- * store that are paused or have failed ticks, and up to 100 elections of `campaign()`. The claim of a job cannot be
- * released. A backlog is counted up to 100 ticks, and is only a minimum if the instance does not know the job's
- * schedule. Locks whose template is missing, hidden, or beyond the first 200 in a minute are counted as "Other locks".
- *
- * A refresh lists the store twice, which on Redis is two `SCAN`s of the database, and reads the state of each durable
- * job. Each instance caches the results for at least a second, so more viewers add little load.
- *
- * A release has the effects of `LockService.forceRelease()`, but evicts only the holders that its row showed.
+ * A refresh lists the store twice, which on Redis is two `SCAN`s of the database, and reads each job and election. Each
+ * instance caches the results for at least a second, so more viewers add little load.
  *
  * @experimental It can change in any release.
  */
@@ -82,7 +72,7 @@ export class LockInspectorModule extends ConfigurableModule {
   @Inject(CONTROLLER) private readonly controller!: Type;
 
   /**
-   * Nest calls this when the HTTP adapter is known, and before it registers the routes.
+   * Nest calls this when the HTTP adapter is known, before it registers the routes.
    *
    * @internal
    */
@@ -93,8 +83,7 @@ export class LockInspectorModule extends ConfigurableModule {
   /**
    * Configures the page.
    *
-   * @throws LockOptionsError when `path` is invalid, or `guard` is missing or invalid; at start-up, when another option
-   * is invalid
+   * @throws LockOptionsError if `guard` is missing, or an option is invalid
    */
   static override forRoot(options: LockInspectorOptions & InspectorRoute): DynamicModule {
     requireOptions(options, 'LockInspectorModule.forRoot()', "{ path: '/locks', guard: OperatorGuard }");
@@ -102,10 +91,9 @@ export class LockInspectorModule extends ConfigurableModule {
   }
 
   /**
-   * Configures the page with options from a factory, which can inject providers such as `ConfigService`.
+   * Configures the page with options from a factory or a class.
    *
-   * @throws LockOptionsError if none of `useFactory`, `useClass` and `useExisting` is set, and for the same options as
-   * `forRoot()`
+   * @throws LockOptionsError as `forRoot()` does
    */
   static override forRootAsync(options: LockInspectorModuleAsyncOptions): DynamicModule {
     requireOptionsSource('LockInspectorModule', '{ showKeys: false }', options);

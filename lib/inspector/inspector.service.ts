@@ -40,7 +40,6 @@ const MAX_READ_MS = 8_000;
 
 type Compare = (a: HeldLock, b: HeldLock) => number;
 
-/** Oldest first; locks of unknown age come last. */
 const byAge: Compare = (a, b) => (b.age ?? -1) - (a.age ?? -1);
 const ORDERS = {
   age: byAge,
@@ -53,13 +52,12 @@ const ORDERS = {
 export type LockOrder = keyof typeof ORDERS;
 export const LOCK_ORDERS = Object.keys(ORDERS) as readonly LockOrder[];
 
-/** The query that the page sends on each refresh. */
 export interface StateRequest {
   readonly store: string;
-  /** A key prefix, which can end with a wildcard. While keys are hidden, it is a template prefix or a whole key. */
+  /** While keys are hidden, the start of a template or a whole key. */
   readonly prefix: string;
   readonly order: LockOrder;
-  /** The zero-based page number. */
+  /** Counts from 0. */
   readonly page: number;
 }
 
@@ -81,7 +79,7 @@ export class InspectorService {
     @Inject(INSPECTOR_SETTINGS) private readonly settings: InspectorSettings,
   ) {}
 
-  /** The stores, with the default store first. */
+  /** The default store is first. */
   get stores(): readonly ShownStore[] {
     const first = this.locks.runtime.defaults.store;
     return this.locks.runtime.engine.stores
@@ -114,12 +112,11 @@ export class InspectorService {
     };
   }
 
-  /** Discards cached results, so that the next `state()` reads from the stores. */
   refresh(): void {
     this.snapshots.clear();
   }
 
-  /** Reads from one store, through the cache. Only the reads of that store share its outage. */
+  /** Reads from one store through the cache, or returns the fallback during its outage. */
   private async read<T>(
     store: string,
     what: string,
@@ -128,7 +125,7 @@ export class InspectorService {
   ): Promise<Snapshot<T>> {
     const backend = this.backend(store);
     const snapshot = this.snapshots.get(`${store}\n${what}`, async () => {
-      // This also shows an outage to a job that has nothing to read, and ends a longer read after one timeout.
+      // This finds an outage within one timeout, even for a job that has nothing to read.
       await this.snapshots.get(store, () => this.hidden.readSecret(backend));
       return load(backend);
     });
@@ -171,7 +168,7 @@ export class InspectorService {
   private async findByPrefix(backend: Backend, prefix: string): Promise<SearchResult> {
     if (backend.store.list === undefined) return { ...(await this.findByKey(backend, prefix)), unlisted: true };
     const start = withoutWildcard(prefix);
-    // A listing cannot tell such a key from those that differ only where it is cut.
+    // A listing may not tell this key from others with the same start.
     const whole = readableKey(start) === start ? undefined : await this.findByKey(backend, prefix);
     if (whole?.found.length) return whole;
     const { admin } = this.locks.runtime.engine;
@@ -195,10 +192,7 @@ export class InspectorService {
     return { found, more: listed.length === MAX_LISTED_LOCKS, unlisted: false };
   }
 
-  /**
-   * Sends only a template's fixed text to the store as a prefix. Any other prefix would reveal keys one character at a
-   * time.
-   */
+  /** Lists only by a template's fixed text. Any other prefix would reveal keys one character at a time. */
   private async findByTemplate(backend: Backend, typed: string): Promise<SearchResult> {
     const { templates } = this.declared;
     const search = withoutWildcard(typed);
@@ -270,7 +264,6 @@ export class InspectorService {
     );
   }
 
-  /** Returns what is known of a job without its store. */
   private jobRow({ key, store, job, lastTick, lastFailure, nextTick }: KnownJob): ShownJob {
     const { jobRuns, clock } = this.locks.runtime.engine;
     const runs = [...jobRuns].filter((run) => run.key === key && run.store === store);

@@ -7,22 +7,21 @@ import { JobRunner } from '../jobs/job-runner.js';
 import { JobRegistry, type ListedJob } from '../jobs/nest/job-registry.js';
 import { LockService } from '../lock.service.js';
 
-/** Bounds the memory of an application that names jobs after its data. */
+/** Bounds memory if jobs are named after data. */
 const MAX_UNDECLARED_JOBS = 100;
 
 export interface LastTick {
-  /** The scheduled time, in ms since the epoch. */
+  /** In ms since the epoch. */
   readonly time: number;
   /**
    * `due`: it has not started here, and nothing else is known. `claimed`: `instance` has won it, but need not have run
    * it. `overlap`: it was skipped during a run on `instance`. The others describe a run on this instance.
    */
   readonly outcome: 'due' | 'claimed' | 'overlap' | 'started' | 'succeeded' | 'failed';
-  /** `null` if the store does not record it. */
   readonly instance: string | null;
 }
 
-/** What this instance knows of a job without asking the store. Only a decorated method has a `job`. */
+/** What this instance knows without the store. Only a decorated method has a `job`. */
 export interface KnownJob extends Partial<ListedJob> {
   readonly key: string;
   readonly store: string;
@@ -36,7 +35,6 @@ export const jobId = ({ key, store }: Pick<KnownJob, 'key' | 'store'>): string =
 /** Remembers the last tick and the last failure of each job, as this instance has seen them. */
 @Injectable()
 export class JobHistory {
-  /** Whether jobs of `runJob()` were left out. */
   isTruncated = false;
   private readonly seen = new Map<string, KnownJob>();
   private undeclared = 0;
@@ -61,7 +59,6 @@ export class JobHistory {
     });
   }
 
-  /** Returns each job once, starting with the decorated methods. */
   list(): KnownJob[] {
     const jobs = new Map<string, KnownJob>();
     for (const each of this.registry.list()) {

@@ -14,13 +14,13 @@ export interface JobRequest {
   readonly store: string;
   /** As typed or shown. */
   readonly key: string;
-  /** The name of the selected row, which the key must match. */
+  /** The row's name, which the key must match. */
   readonly name: string;
-  /** For `rerun`, in milliseconds since the epoch. */
+  /** In ms since the epoch. */
   readonly tick: number | undefined;
 }
 
-/** `missing`: there is no such durable job, or no such failed tick. `unknown`: the store has not confirmed it. */
+/** `missing`: there is no such job or failed tick. `unknown`: the store has not confirmed the request. */
 export type JobOutcome = 'done' | 'missing' | 'unknown';
 
 /** Pauses, resumes and reruns jobs for an operator. */
@@ -33,7 +33,6 @@ export class JobRequests {
     @Inject(HiddenKeys) private readonly hidden: HiddenKeys,
   ) {}
 
-  /** @param by the operator, as named in the audit log */
   async handle(request: JobRequest, by: string): Promise<Reply<JobOutcome>> {
     const { action, store, name, tick = NaN } = request;
     try {

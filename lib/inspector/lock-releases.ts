@@ -15,7 +15,7 @@ import { toHolder } from '../core/runtime/inspection.js';
 import { LockService } from '../lock.service.js';
 import { acquisitionOf, type Reply } from './inspector-state.js';
 
-/** An operator's request to release a lock: the key as typed, and the acquisitions of the row that was selected. */
+/** The key as typed, and the acquisitions of the selected row. */
 export interface ReleaseRequest {
   readonly store: string;
   readonly key: string;
@@ -24,22 +24,21 @@ export interface ReleaseRequest {
 
 export type ReleaseOutcome =
   | 'released'
-  /** The selected holders were evicted, and others that have joined them keep the key. */
+  /** Holders that have joined since keep the key. */
   | 'partly'
-  /** The holders are gone. The store has not said whether this request has evicted them. */
+  /** The holders are gone, perhaps not through this request. */
   | 'ended'
   /** Nobody holds the typed key. */
   | 'free'
-  /** The typed key has only holders that the request does not name. */
+  /** The typed key has only other holders. */
   | 'other'
   /** The store failed before the release was sent. */
   | 'unsent'
-  /** The store has not confirmed the release, which may have taken effect, or still do so. */
+  /** The store has not confirmed the release, which may still take effect. */
   | 'unknown';
 
 interface Selected {
   readonly key: string;
-  /** The named holders that still have it. */
   readonly holders: readonly (StoreHolder & { readonly owner: string })[];
   readonly hasOthers: boolean;
 }
@@ -51,7 +50,6 @@ export class LockReleases {
 
   constructor(@Inject(LockService) private readonly locks: LockService) {}
 
-  /** @param by the operator, as named in the audit log */
   async release(request: ReleaseRequest, by: string): Promise<Reply<ReleaseOutcome>> {
     const backend = this.locks.runtime.backend({ store: request.store }, 'LockInspectorModule');
     const selected = await this.select(backend, request).catch(ifUnavailable('unsent'));
@@ -79,7 +77,7 @@ export class LockReleases {
     return owners.some((owner) => remaining.has(owner)) ? 'unknown' : 'ended';
   }
 
-  /** Several spellings of the typed key are safe to try, because the acquisitions match only one key. */
+  /** Trying several spellings is safe, because the acquisitions match only one key. */
   private async select(
     backend: Backend,
     { key: typed, acquisitions }: ReleaseRequest,
@@ -100,7 +98,7 @@ export class LockReleases {
   }
 }
 
-/** Whether a typed text can be the key of a lock. The claim of a job is none: its release could repeat a tick. */
+/** A job's claim is no lock: its release could repeat a tick. */
 export const isKey = (text: string): boolean =>
   text !== '' && text.length <= MAX_KEY_LENGTH && !text.startsWith(CLAIM_PREFIX);
 

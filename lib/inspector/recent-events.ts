@@ -7,26 +7,24 @@ import { RunOnce } from '../nest/run-once.js';
 import { DeclaredLocks } from './declared-locks.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector-options.js';
 
-/** The length of the statistics window. */
 export const MINUTES = 15;
-/** Bounds memory. Further templates in a minute are counted together with locks that have no template. */
+/** Bounds memory. */
 const MAX_TEMPLATES_PER_MINUTE = 200;
 
 interface Counts {
   acquired: number;
-  /** The longest wait of a successful acquisition, in milliseconds. */
+  /** Of a successful acquisition, in ms. */
   longestWait: number;
   contended: number;
   unavailable: number;
   lost: number;
 }
 
-/** The recent statistics of one template. */
 export interface RecentTemplate extends Readonly<Counts> {
   readonly store: string;
   /** `undefined`: all locks whose template is missing, hidden or beyond the limit. */
   readonly template: string | undefined;
-  /** The number of failed acquisitions and lost locks per minute, with the current minute last. */
+  /** Failed acquisitions and lost locks per minute, oldest first. */
   readonly failures: readonly number[];
 }
 
@@ -60,7 +58,6 @@ export class RecentEvents implements OnModuleInit {
     }
   }
 
-  /** Returns the statistics by template, with the most failures first. */
   recent(): RecentTemplate[] {
     const last = minuteNow();
     const found = new Map<string, RecentTemplate & { failures: number[] }>();

@@ -1,4 +1,4 @@
-/** A result of the store, with the time at which its request began, on the `performance.now()` clock. */
+/** `readAt` is when the request began, by `performance.now()`. */
 export interface Snapshot<T> {
   readonly value: T;
   readonly readAt: number;
@@ -6,16 +6,13 @@ export interface Snapshot<T> {
 
 interface Entry {
   readonly snapshot: Promise<Snapshot<unknown>>;
-  /** The expiry time; `Infinity` while loading. */
+  /** `Infinity` while loading. */
   until: number;
 }
 
 const MIN_LIFETIME_MS = 1_000;
 
-/**
- * Caches each store result for one second, or five times as long as it took to load if that is longer. This bounds the
- * load on the stores, however many people have the page open.
- */
+/** Caches each result for five times its loading time, and at least a second, so that more viewers add no load. */
 export class Snapshots {
   readonly #cache = new Map<string, Entry>();
 

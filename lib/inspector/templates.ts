@@ -1,9 +1,8 @@
 import { canonicalKey } from '../core/keys/index.js';
 
-/** Bounds the memory of an application that builds templates from data. */
+/** Bounds memory if templates are built from data. */
 const MAX_TEMPLATES = 1_000;
 
-/** Returns the fixed text before, between and after the placeholders. */
 export const literalsOf = (template: string): string[] => template.split(/<[^<>]+>/);
 
 /** Maps keys back to their templates, which stores do not keep. */
@@ -32,10 +31,7 @@ export class Templates {
   }
 }
 
-/**
- * Matches in one pass. A regular expression would backtrack through every way of dividing the key among the
- * placeholders.
- */
+/** Matches in one pass, where a regular expression would backtrack through every division of the key. */
 function matches(key: string, [first = '', ...rest]: readonly string[]): boolean {
   if (!key.startsWith(first)) return false;
   let start = first.length;

@@ -29,7 +29,7 @@ export const firedInTest = new AsyncContext<Tick>();
 export class JobRunner {
   readonly headStart: HeadStart;
   readonly durable: DurableJobs;
-  /** Called for each tick that fires. No event reports a tick whose store fails, nor the options of a job. */
+  /** For the inspector: no event reports a tick whose store fails, nor a job's options. */
   readonly tickListeners = new Set<(job: JobSettings, store: string, time: number) => void>();
   readonly #runsWithoutLock = new Set<LockEventSubject>();
 
@@ -46,11 +46,7 @@ export class JobRunner {
     return (runtime[RUNNER] ??= new JobRunner(runtime, runtime.wallClock));
   }
 
-  /**
-   * Returns the job's store.
-   *
-   * @throws LockOptionsError if the store is missing or unsuitable
-   */
+  /** @throws LockOptionsError if the job's store is missing or unsuitable */
   check(job: Omit<JobSettings, 'key'>): Backend {
     const { runtime } = this;
     const backend = runtime.backendFor(runtime.resolve(lockOptions(job), job.name), job.name);
@@ -59,11 +55,10 @@ export class JobRunner {
   }
 
   /**
-   * Claims a tick, and makes its call unless the tick is skipped. The call is expected to reach {@link run}. A durable
-   * job also makes it for earlier ticks, and for retries.
+   * Claims a tick and, unless it is skipped, calls `body`, which is to reach {@link run}. A durable job also calls it
+   * for earlier ticks and retries.
    *
-   * @returns the call's result, or `undefined` if the tick was skipped
-   * @throws LockUnavailableError if the store fails: the call has not been made
+   * @throws LockUnavailableError before the call
    */
   async runTick<T>(
     job: JobSettings,
@@ -108,7 +103,7 @@ export class JobRunner {
     return runner.runTick({ ...job, durable }, { tick }, body);
   }
 
-  /** @throws LockKeyError, LockOptionsError synchronously, for invalid input */
+  /** @throws LockKeyError, LockOptionsError synchronously */
   runJob<T>(key: string, options: unknown, body: () => T | Promise<T>): Promise<T | undefined> {
     const { job, tick: given } = readJobCall(key, options);
     const run = (scheduled: ScheduledRun) => this.run(job, scheduled, body);
@@ -133,11 +128,10 @@ export class JobRunner {
   }
 
   /**
-   * Runs the body, under the job's lock if it must not overlap.
+   * Runs the body, under the job's lock if it must not overlap. Returns `undefined` if another run holds that.
    *
-   * @param scheduled the tick, or `undefined` for a direct call
-   * @returns the body's result, or `undefined` if another run holds the lock
-   * @throws LockUnavailableError if the store fails, for a claimed tick until its deadline: the body has not run
+   * @param scheduled `undefined` for a direct call
+   * @throws LockUnavailableError before the body has run
    */
   async run<T>(
     job: JobSettings,
@@ -147,7 +141,7 @@ export class JobRunner {
     const { runtime } = this;
     const { engine } = runtime;
     if (scheduled?.attempt !== undefined) {
-      // The run holds the lock of its own job. That of an overriding method must not skip it, which would be a success.
+      // The run holds its own job's lock. That of an overriding method waits, because a skip would count as success.
       const options = { ...lockOptions(job), reentrant: true, wait: Infinity, onContended: 'throw' } as const;
       return job.withoutOverlapping === undefined ? body() : runtime.withLock(job.key, options, () => body());
     }
@@ -166,7 +160,6 @@ export class JobRunner {
     return runtime.withLock(job.key, { ...lockOptions(job), onContended }, start, { shouldRetry });
   }
 
-  /** See {@link DurableJobs.keepCursor}. */
   keepCursor(job: JobSettings, timetable: Timetable | undefined, atOnce: boolean): void {
     if (!isDurable(job) || !this.runtime.defaults.enabled) return;
     const request = { job, tick: undefined, timetable, horizon: 0, isStopped: () => false, call: () => undefined };
@@ -174,8 +167,8 @@ export class JobRunner {
   }
 
   /**
-   * Returns the keys of the jobs that are running without a lock, and forgets their runs, because a shutdown can be
-   * repeated. A run with a lock is reported by the loss of that lock.
+   * Returns the keys of the jobs that are running without a lock, and forgets them, because a shutdown can be repeated.
+   * A run with a lock is reported by its loss.
    */
   takeUnfinished(): Set<string> {
     const keys = new Set([...this.#runsWithoutLock].map(({ key }) => key));

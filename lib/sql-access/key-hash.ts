@@ -2,9 +2,7 @@ import { hash } from 'node:crypto';
 
 let last: { readonly key: string; readonly hash: Buffer } | undefined;
 
-/**
- * Returns the SHA-256 of a key. Its 32 bytes compare exactly on every server, whatever the key length and collation.
- */
+/** The 32 bytes compare exactly on every server, whatever the key's length and the collation. */
 export function keyHash(key: string): Buffer {
   // The same key is usually hashed several times in a row.
   if (last?.key !== key) last = { key, hash: hash('sha256', key, 'buffer') };
@@ -22,6 +20,6 @@ export function readableKey(key: string): string {
 /** Whether a listed key can be what {@link readableKey} has left of another one. */
 export const mayBePartial = (key: string): boolean => key.length === MAX_READABLE_LENGTH || key.includes('\u{FFFD}');
 
-/** {@link keyHash} and {@link readableKey} in hexadecimal, which is safe to inline in SQL. */
+/** Hexadecimal text is safe to inline in SQL. */
 export const hexHash = (key: string): string => keyHash(key).toString('hex');
 export const hexText = (key: string): string => Buffer.from(readableKey(key)).toString('hex');

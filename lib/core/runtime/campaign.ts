@@ -11,14 +11,14 @@ import type { LockRuntime } from './lock-runtime.js';
 /** Options for a leader's lock. An election has one leader, whose term is no part of a transaction. */
 export type CampaignOptions = Omit<AcquireOptions, 'mode' | 'permits' | 'ignoreTransaction' | 'ignoreSnapshot'>;
 
-/** The work of one term. `stepDown` aborts the lock's signal, but keeps the key until the work has ended. */
+/** `stepDown` aborts the lock's signal, but keeps the key until the work has ended. */
 type TermBody<T> = (lock: Lock, stepDown: () => void) => T | Promise<T>;
 
 const CAMPAIGN_OPTION_NAMES = ACQUIRE_OPTION_NAMES.filter(
   (name) => !['mode', 'permits', 'ignoreTransaction', 'ignoreSnapshot'].includes(name),
 );
 
-/** These replace the module's defaults, which are meant for short locks. */
+/** The module's defaults are meant for short locks. */
 const CAMPAIGN_DEFAULTS = {
   ...UNTIL_RELEASED,
   mode: EXCLUSIVE,
@@ -27,16 +27,16 @@ const CAMPAIGN_DEFAULTS = {
   ignoreTransaction: true,
 };
 
-/** Each election costs the inspector a request on every refresh. One more is kept, to show that there are more. */
+/** Each election costs the inspector a request per refresh. One more is kept, to show that some are omitted. */
 export const MAX_LISTED_ELECTIONS = 100;
 
-/** The validated participation of this process in one election. */
+/** The participation of this process in one election. */
 export class Campaign {
   readonly call: LockCall;
   readonly #engine: LockEngine;
   readonly #template: string;
 
-  /** @throws LockKeyError, LockOptionsError for invalid input, or a store that does not support the options */
+  /** @throws LockKeyError, LockOptionsError */
   constructor(runtime: LockRuntime, key: string, given: CampaignOptions | undefined, callSite: string) {
     const defaults = { ...runtime.defaults, ...CAMPAIGN_DEFAULTS, template: key };
     const options = resolveOptions(defaults, given, callSite, CAMPAIGN_OPTION_NAMES);
@@ -48,7 +48,7 @@ export class Campaign {
     if (elections.size <= MAX_LISTED_ELECTIONS) elections.getOrInsert(`${store}\n${canonicalKey(key)}`, { key, store });
   }
 
-  /** The lease time of a term, in ms. */
+  /** In ms. */
   get ttl(): number {
     return this.call.backend.ttlOf(this.call.options);
   }

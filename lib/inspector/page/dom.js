@@ -1,6 +1,5 @@
 export const byId = (id) => document.getElementById(id);
 
-/** Creates an element. Children are elements or strings. */
 export function make(tag, attributes = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
@@ -8,7 +7,7 @@ export function make(tag, attributes = {}, ...children) {
   return element;
 }
 
-/** Sets the text only if it differs, which preserves the selection and avoids repeated screen reader announcements. */
+/** Leaves equal text alone, which keeps the selection, and keeps screen readers from repeating it. */
 export function write(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
@@ -33,7 +32,7 @@ export function showAll(parent, items, { idOf, create, update }) {
   });
 }
 
-/** A control that has lost the focus, and the element with `tabindex="-1"` that has it meanwhile. */
+/** A control that has lost the focus, and its substitute. */
 let displaced;
 
 /**

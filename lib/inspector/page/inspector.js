@@ -12,13 +12,12 @@ const MIN_REFRESH_INTERVAL_MS = 2_000;
 const find = byId('find');
 const pause = byId('pause');
 const query = { order: 'age', page: 0 };
-/** The store from before a reload, until the page has the list of stores. */
+/** The store from before a reload, until the stores are listed. */
 let savedStore;
 let timer;
 let latest = 0;
-/** The request that the rows belong to, and the time at which the store was read. */
+/** The request that the rows belong to, and when it was read. */
 let shown;
-/** Why the last refresh has failed, if it has. */
 let problem;
 
 const isPaused = () => pause.ariaPressed === 'true';
@@ -37,7 +36,7 @@ function currentRequest() {
   return { ...query, prefix: prefix.value, store: store.value || savedStore };
 }
 
-/** The search can be a hidden key, so it is kept for this tab only. A URL would reach the history and access logs. */
+/** Keeps the search for this tab only. In a URL, a hidden key would reach the history and access logs. */
 function withSession(use) {
   try {
     use(sessionStorage, location.pathname);
@@ -73,7 +72,7 @@ async function refresh() {
     }
     showStatus();
   });
-  // Slow responses lower the rate, to limit the load. A timeout must not delay the news that the outage has ended.
+  // Slow responses lower the rate, to limit the load. Timeouts must not delay the news of a recovery.
   const hasOutage = problem !== undefined || document.querySelector('[data-id=outage]');
   const wait = Math.max(MIN_REFRESH_INTERVAL_MS, hasOutage ? 0 : 5 * (performance.now() - since));
   if (!isPaused() && !document.hidden) timer = setTimeout(refresh, wait);
@@ -95,7 +94,7 @@ function show({ body: state, problem: failure }, request) {
   }
 }
 
-/** Marks panels as what was last known. Rendering a row enables its buttons again. */
+/** Rendering a row enables its buttons again. */
 function markStale(selector) {
   for (const section of document.querySelectorAll(selector)) section.classList.add('stale');
   for (const button of document.querySelectorAll('.stale :is(td, li) button')) button.disabled = true;

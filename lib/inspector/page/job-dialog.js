@@ -17,14 +17,14 @@ const PROBLEMS = {
   'cross-origin': 'The request seemed to come from another site. A proxy must forward the Host header.',
 };
 
-/** The dialog in which the operator confirms an action on a job, and types its key if that is hidden. */
+/** Confirms an action on a job, whose key the operator types if it is hidden. */
 export class JobDialog {
   #dialog = byId('job');
   #form = this.#dialog.querySelector('form');
   #input = this.#form.elements.key;
   #request;
 
-  /** @param onDone called after each request, with its outcome in words unless the dialog shows that */
+  /** @param onDone receives the outcome in words, unless the dialog shows it */
   constructor(onDone) {
     this.#form.querySelector('[value=cancel]').addEventListener('click', () => this.#dialog.close());
     this.#form.addEventListener('submit', (event) => {

@@ -2,11 +2,7 @@ import { make, showAll, write } from './dom.js';
 import { nameOf, showList } from './side.js';
 import { count, duration, time } from './words.js';
 
-/**
- * Renders the jobs, each with its last and next tick.
- *
- * @param onAction called with a job, the name of an action, and the failed tick if it is `rerun`
- */
+/** @param onAction receives a job, an action, and the tick of a `rerun` */
 export function showJobs({ jobs, stores, instance }, onAction) {
   const linesOf = ({ lastTick, nextTick, lastFailure, ownRuns, running, progress, status }) => ({
     paused: status?.pausedAt && `paused since ${time(status.pausedAt)}`,
@@ -33,7 +29,6 @@ export function showJobs({ jobs, stores, instance }, onAction) {
   );
 }
 
-/** The latest failed tick comes first. */
 function controlsOf({ status }) {
   if (status === undefined) return [];
   const reruns = status.failedTicks.toReversed().map((failed) => ({

@@ -13,7 +13,6 @@ const COLUMNS = [
   ['action', ''],
 ];
 
-/** @param onRelease called with the lock whose button was pressed */
 export function showLocks({ locks, keys }, search, onRelease) {
   showAll(byId('rows'), locks.rows, {
     idOf: ({ id }) => id,

@@ -20,17 +20,16 @@ const PROBLEMS = {
   'cross-origin': `${NOTHING} The request seemed to come from another site. A proxy must forward the Host header.`,
 };
 
-/** The dialog in which the operator confirms a forced release by typing the key. */
+/** Confirms a forced release, for which the operator types the key. */
 export class ReleaseDialog {
   #dialog = byId('release');
   #form = this.#dialog.querySelector('form');
   #input = this.#form.elements.key;
   #submit = this.#form.querySelector('[type=submit]');
   #lock;
-  /** The lock whose request is in flight. */
   #pending;
 
-  /** @param onDone called after each request, with its outcome in words unless the dialog shows that */
+  /** @param onDone receives the outcome in words, unless the dialog shows it */
   constructor(onDone) {
     this.#form.querySelector('[value=cancel]').addEventListener('click', () => this.#dialog.close());
     this.#input.addEventListener('input', () => this.#check());
@@ -44,10 +43,6 @@ export class ReleaseDialog {
     });
   }
 
-  /**
-   * @param lock a table row
-   * @param store the store that the row was read from
-   */
   open(lock, store) {
     this.#lock = { ...lock, store: store.name, isShown: lock.shows === 'key' && !lock.isPartial };
     const holder = lock.holders.map((each) => each.holder ?? 'an unknown holder').join(', ');

@@ -1,9 +1,4 @@
-/**
- * Sends a request, and never rejects.
- *
- * @returns the JSON `body` of the response, if any, and the `problem` in words in case that body is not the
- *   inspector's. `isRefused` means that the inspector has not acted on the request.
- */
+/** Never rejects. `problem` applies if `body` is not the inspector's, and `isRefused` means that nothing was done. */
 export async function send(path, request) {
   try {
     const response = await fetch(new URL(path, import.meta.url), {

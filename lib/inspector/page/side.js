@@ -5,7 +5,6 @@ const SVG = 'http://www.w3.org/2000/svg';
 const HEIGHT = 20;
 const STEP = 5;
 
-/** Renders the recent lock statistics of the instance that served the request. */
 export function showRecent({ recent, minutes, instance, stores }) {
   write(byId('recent-about'), `Calls on ${instance} only, in the last ${minutes} minutes.`);
   showAll(byId('recent'), recent, {
@@ -41,7 +40,7 @@ function failuresOf({ lost, contended, unavailable }) {
   return parts.join(', ');
 }
 
-/** Creates the bar chart. It is hidden from screen readers, because the text beside it gives the totals. */
+/** Screen readers get the totals from the text beside the chart. */
 function chart(minutes) {
   const svg = document.createElementNS(SVG, 'svg');
   svg.setAttribute('viewBox', `0 0 ${minutes * STEP} ${HEIGHT}`);
@@ -66,7 +65,6 @@ function drawBars(svg, failures) {
   });
 }
 
-/** Renders the elections, each with its leader. */
 export function showLeaders({ leaders, stores }) {
   showList('leaders', leaders, stores, ({ holder }) => ({
     leader: holder && `${nameOf(holder.holder)}${holder.age === null ? '' : `, for ${duration(holder.age)}`}`,
@@ -76,10 +74,7 @@ export function showLeaders({ leaders, stores }) {
 
 export const nameOf = (instance) => instance ?? 'an unknown instance';
 
-/**
- * @param linesOf returns an item's lines by name. Each has its own element, so that a change keeps the others selected
- * @param addControls receives an item and the element for its controls
- */
+/** @param linesOf returns an item's lines by name. Each is an element, so that a change leaves the others selected */
 export function showList(id, items, stores, linesOf, addControls) {
   byId(`${id}-section`).hidden = items.length === 0;
   showAll(byId(id), items, {

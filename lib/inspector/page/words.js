@@ -5,7 +5,7 @@ const UNITS = [
   ['s', 1_000],
 ];
 
-/** Formats milliseconds for display: `850 ms`, `12 s`, `3 min 05 s`, `2 d 04 h`. */
+/** Formats milliseconds: `850 ms`, `12 s`, `3 min 05 s`, `2 d 04 h`. */
 export function duration(ms) {
   if (ms === null || ms === undefined) return '–';
   if (ms < 1_000) return `${Math.max(0, Math.round(ms))} ms`;
@@ -16,7 +16,6 @@ export function duration(ms) {
   return next ? `${whole} ${String(Math.floor((ms % size) / next[1])).padStart(2, '0')} ${next[0]}` : whole;
 }
 
-/** Formats a time in the viewer's time zone, with its date unless that is today. */
 export function time(ms) {
   const date = new Date(ms);
   const isToday = date.toDateString() === new Date().toDateString();
@@ -30,10 +29,10 @@ export const count = (value, one, many = `${one}s`) => `${number(value)} ${value
 
 export const outageOf = (store, { unavailable }) => `The store "${store}" is not responding (${unavailable}).`;
 
-/** It ends a message, where a long key can be cut off without hiding the outcome. */
+/** Ends a message, so that the outcome stays visible if a long key is cut off. */
 export const subjectOf = (store, key) => `Store "${store}", key ${key}`;
 
-/** Shows a typed key exactly, for a response that does not say which key it has meant. */
+/** For a response that does not name the key. */
 export const asTyped = (text) => `typed as ${JSON.stringify(text)}`;
 
 export const keyOf = ({ name, isPartial }) =>

@@ -1,15 +1,15 @@
 import { CLAIM_PREFIX } from '../../core/keys/index.js';
 import type { Tick } from '../timetable/tick.js';
 
-/** The options that decide how long a tick can start, in ms. */
+/** In ms. */
 export interface ClaimLimits {
   readonly maxClockSkew: number;
   readonly maxDelay: number;
 }
 
 /**
- * Returns the key under which a tick of a job is claimed. The job's key stays as it is spelled: no client chooses it,
- * and beside an instance of 0.1.0, its canonical form would let a tick run twice.
+ * The job's key keeps its spelling, as in the claims of 0.1.0. Beside such an instance, its canonical form would let a
+ * tick run twice.
  */
 export function claimKey(jobKey: string, tick: Tick): string {
   return `${CLAIM_PREFIX}${jobKey}:${tick.id}`;
@@ -22,7 +22,6 @@ export function parseClaimKey(key: string): { readonly jobKey: string; readonly 
   return { jobKey: key.slice(CLAIM_PREFIX.length, end), time: Number.isNaN(time) ? undefined : time };
 }
 
-/** Returns the end of `maxDelay`, in ms since the epoch. */
 export function deadlineOf({ time, window }: Tick, { maxDelay }: ClaimLimits): number {
   return time + window + maxDelay;
 }

@@ -34,10 +34,10 @@ export class HeadStart {
   }
 
   /**
-   * Waits until the others have had their chance.
+   * Waits until the preferred instances have had their chance.
    *
-   * @param tick the tick that has just fired, if that is what is due
-   * @returns `left` if a shutdown has ended the wait for a server, which is then to run the tick
+   * @param tick set if it has just fired
+   * @returns `left` if a shutdown has ended the wait for a server, which is to run the tick
    */
   async give(backend: Backend, job: ClaimedJob, tick?: Tick): Promise<'none' | 'given' | 'left'> {
     const { clock, shutdown } = this.engine;
@@ -68,7 +68,7 @@ export class HeadStart {
     return Math.max(0, this.#createdAt + duration - this.engine.clock.now());
   }
 
-  /** Claims a tick, and shows by the claim of an interval whether a server has the job. */
+  /** Claims a tick. The marks of an interval's claim tell the standbys whether a server has the job. */
   async claim(
     backend: Backend,
     job: ClaimedJob,
@@ -80,7 +80,7 @@ export class HeadStart {
     const ttl = claimTtl(tick, job.onOneInstance, this.wallClock());
     const marks = { isDurable: job.durable !== undefined, isStandby: tick.window > 0 && this.isStandby(backend) };
     const claim = await claims.claim(backend, { ...limits, key, template: job.template, ttl, marks });
-    // If this fails, the next period makes up for it.
+    // If this fails, the next period marks its claim.
     if (!claim.won && claim.marks.isStandby && !marks.isStandby)
       await claims.mark(backend, key, { isStandby: false }, ttl).catch(() => undefined);
     return claim;

@@ -7,22 +7,21 @@ import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import type { JobSettings } from './job-settings.js';
 
-/** Bounds the memory of an application that names jobs after its data. */
+/** Bounds memory if jobs are named after data. */
 export const MAX_REMEMBERED_JOBS = 10_000;
 
 export interface JobContext {
   readonly runtime: LockRuntime;
-  /** Returns the scheduler's current time, in ms since the epoch. */
+  /** In ms since the epoch. */
   readonly wallClock: () => number;
 }
 
-/** A tick that this instance is to run. */
+/** A tick that this instance is to run. Times are in ms since the epoch. */
 export interface ScheduledRun {
-  /** The scheduled time, in ms since the epoch. */
   readonly time: number;
-  /** The end of `maxDelay`, in ms since the epoch. Only a plain job's claimed tick has one. */
+  /** The end of `maxDelay`, for a plain job's claimed tick. */
   readonly deadline: number | undefined;
-  /** Only a durable run has one. Such a run already holds its locks, and is already reported. */
+  /** Set for a durable run, which already holds its locks and is already reported. */
   readonly attempt?: number;
 }
 
@@ -36,7 +35,6 @@ export interface CurrentTick {
 
 export const currentTick = new AsyncContext<CurrentTick>();
 
-/** Runs the body of a job, and emits its start and its outcome. */
 export async function reportRun<T>(
   { events, clock, jobRuns }: LockEngine,
   about: LockEvents['jobStarted'],

@@ -3,7 +3,7 @@ import type { ClaimLimits } from './claim.js';
 
 /** The validated options of a job. */
 export interface JobSettings {
-  /** Where the job is defined, for error messages. */
+  /** For error messages. */
   readonly name: string;
   readonly key: string;
   readonly store: string | undefined;
@@ -20,7 +20,7 @@ export interface DurableSettings {
   readonly catchUp: number | undefined;
   readonly coalesce: boolean;
   readonly retries: number;
-  /** Returns `false` to end the retries. It passes a fault of the application's function to `report`. */
+  /** Returns `false` to end the retries. `report` receives a fault of the application's function. */
   readonly retryDelay: (attempt: number, error: unknown, report: (problem: unknown) => void) => number | false;
   /** Caps the wait for a retry that another clock or an earlier deploy has scheduled. */
   readonly maxRetryDelay: number;

@@ -52,7 +52,6 @@ class JobRegistry implements StartupParticipant, OnApplicationBootstrap, OnModul
     startup.join(this);
   }
 
-  /** @throws LockOptionsError if a job has no key, or a timer has a delay that Node cannot use */
   beforeInit(): void {
     const classes = [...decoratedClasses(this.discovery, this.scanner)];
     Job.requireKeys(
@@ -76,7 +75,6 @@ class JobRegistry implements StartupParticipant, OnApplicationBootstrap, OnModul
       this.scheduler = interceptScheduler(this.discovery, instances, this.ready, (job) => this.scheduled.push(job));
   }
 
-  /** @throws LockOptionsError, LockKeyError if a job cannot claim its ticks, or shares its key by accident */
   afterInit(): void {
     for (const each of this.jobs)
       checkTicks(each, this.scheduler === 'present', this.scheduledOf(each.job, each.instance)?.schedule);
@@ -105,11 +103,7 @@ class JobRegistry implements StartupParticipant, OnApplicationBootstrap, OnModul
     this.bootstrappedAt = Date.now();
   }
 
-  /**
-   * Lets durable jobs catch up, without delaying the start-up.
-   *
-   * @throws LockOptionsError if the ticks of a job depend on the time zone of its host
-   */
+  /** Checks the schedules' time zones, and lets durable jobs catch up without delaying the start-up. */
   async afterBootstrap(): Promise<void> {
     await this.shutdown.closeOnFailure(() => this.scheduled.forEach(checkZone));
     this.onReady();
@@ -128,10 +122,7 @@ class JobRegistry implements StartupParticipant, OnApplicationBootstrap, OnModul
     return this.keys.has(key);
   }
 
-  /**
-   * Returns the jobs whose keys are known outside a request, each with its next tick on this instance, in ms since the
-   * epoch.
-   */
+  /** Omits the jobs whose keys depend on a request. */
   list(): ListedJob[] {
     return this.jobs.flatMap(({ job, instance }) => {
       const key = job.key.tryResolve(instance);

@@ -9,7 +9,6 @@ export type JobKind = 'onOneInstance' | 'withoutOverlapping';
 
 const JOB = Symbol.for('nestjs-distributed-lock:job');
 
-/** The advice for jobs with `@OnOneInstance()` that were given a shared key in order to exclude each other. */
 export const COMMON_LOCK_ADVICE =
   'To keep two jobs from running at the same time, remove the shared key from their job decorators, ' +
   "and add a common lock below those, such as @DistributedLock('ledger', { wait: '30m' })";
@@ -25,7 +24,6 @@ export class Job {
   /** @param name `Class.method` */
   constructor(readonly name: string) {}
 
-  /** @throws LockOptionsError that names each job without a key */
   static requireKeys(jobs: readonly Job[]): void {
     const missing = jobs.filter((job) => job.givenKey === undefined);
     if (missing.length > 0) throw missingKeyError(missing);
@@ -39,12 +37,11 @@ export class Job {
     return job ? [job, ...inherited] : inherited;
   }
 
-  /** Returns the job that a class declares for a method, ignoring its base classes. */
+  /** Ignores base classes. */
   static declaredBy(prototype: object, method: string | symbol): Job | undefined {
     return Reflect.getOwnMetadata(JOB, prototype, method) as Job | undefined;
   }
 
-  /** @throws LockOptionsError if neither decorator has set it */
   get key(): NameTemplate {
     if (this.givenKey === undefined) throw missingKeyError([this]);
     return this.givenKey;
@@ -54,30 +51,23 @@ export class Job {
     return this.key.text;
   }
 
-  /** @throws LockKeyError if a `<this.…>` placeholder has no valid value */
   settingsFor(instance: unknown): JobSettings {
     const { name, store, template, onOneInstance, durable, withoutOverlapping } = this;
     return { name, key: this.key.resolve(instance), store, template, onOneInstance, durable, withoutOverlapping };
   }
 
-  /**
-   * Stores the job on the prototype, because another decorator may replace the function without copying its metadata.
-   */
+  /** Also marks the prototype, because another decorator may replace the function without copying its metadata. */
   markOn(prototype: object, method: string | symbol, wrapper: object): void {
     Reflect.defineMetadata(JOB, this, prototype, method);
     Reflect.defineMetadata(JOB, this, wrapper);
   }
 
-  /** Whether a function is the decorated method, as opposed to an override or a mock of it. */
+  /** `false` for an override or a mock. */
   isMethod(method: object): boolean {
     return Reflect.getMetadata(JOB, method) === this;
   }
 
-  /**
-   * Adds the options of one decorator.
-   *
-   * @throws LockOptionsError, LockKeyError if they are invalid, or conflict with those of the other decorator
-   */
+  /** Adds the options of one decorator, which must agree with those of the other. */
   configure(kind: JobKind, given: unknown, callSite: string): void {
     if (this[kind] !== undefined) throw optionError(callSite, 'the method has this decorator twice');
     const shape = { callSite, example: "{ key: 'nightly-export' }" };
@@ -103,7 +93,7 @@ export class Job {
   }
 }
 
-/** The key that it advises is the one that 0.1.0 derived, under which running instances claim ticks and hold locks. */
+/** Advises the key that 0.1.0 derived, under which its running instances claim ticks and hold locks. */
 function missingKeyError(jobs: readonly Job[]): LockOptionsError {
   const fixes = jobs.map((job) => `@${job.onOneInstance ? 'OnOneInstance' : 'WithoutOverlapping'}('${job.name}')`);
   return new LockOptionsError(

@@ -7,29 +7,23 @@ export interface LockEventSubject {
   /** The name of the store in the module. */
   readonly store: string;
   /**
-   * The template that the key was built from, such as `order:<orderId>`. Use it for metric labels instead of the key,
-   * which may be sensitive and has unbounded cardinality. For `campaign()`, it defaults to the key.
+   * The key's template, such as `order:<orderId>`. Use it for metric labels, because keys are numerous and may be
+   * sensitive. For `campaign()`, it defaults to the key.
    */
   readonly template: string | undefined;
 }
 
 /**
- * The payload of each lock event, by name. Durations (`waited`, `held`, `duration` and so on) are in milliseconds.
- *
- * Listeners run in the async context of the call, as do those of `lock.signal`. A wait that is cancelled by its
- * `signal`, by `abortOnDisconnect` or by a shutdown emits no event.
- *
- * Each event is also published on a channel of `node:diagnostics_channel`, whose name is in kebab case, such as
- * `nestjs-distributed-lock:leadership-acquired`.
+ * The payload of each lock event, by name. Durations are in milliseconds. Listeners run in the async context of the
+ * call. A wait that a signal, a disconnect or a shutdown cancels emits no event.
  *
  * The module logs these events itself:
  *
- * - `error`: `lost`, `leaked`, and `jobFailed` of a durable job that has no retry left
+ * - `error`: `lost`, `leaked`, and a durable job's final `jobFailed`
  * - `warn`: `unavailable`, `renewalFailed`, `releaseFailed`, `nestedWait`, `storeWarning`, `jobDelayed`, `jobFailed`
  *   before a retry, most `jobSkipped`, and `contended` if a transaction is involved
- * - `log`: `storeOpened`, and the first success after an outage
- * - `debug`: any other `contended`, and `jobSkipped` if the tick was claimed or coalesced, or the job has already been
- *   skipped in this shutdown
+ * - `log`: `storeOpened`
+ * - `debug`: any other `contended` or `jobSkipped`
  */
 export interface LockEvents {
   /** A lock was acquired. `handedOff` is `true` if another holder in this process passed it on. */
@@ -47,16 +41,12 @@ export interface LockEvents {
   /** A call gave up because the store failed or did not respond. */
   unavailable: LockEventSubject & { readonly waited: number; readonly cause: unknown };
   /**
-   * A call has waited for one second for a key that its own async call chain holds. If the holder awaits that call, it
-   * cannot succeed.
+   * A call has waited one second for a key that its own call chain holds, which is a deadlock if the holder awaits it.
    */
   nestedWait: LockEventSubject & { readonly waited: number };
   /** A holder released its lock. */
   released: LockEventSubject & { readonly held: number };
-  /**
-   * A lock was lost. `atRelease` is `true` if the loss was discovered by the release, in which case `released` was
-   * emitted first.
-   */
+  /** A lock was lost. With `atRelease`, the release has discovered that, and `released` was emitted first. */
   lost: LockEventSubject & { readonly held: number; readonly error: Error; readonly atRelease: boolean };
   /** A lease was renewed, automatically or by `extend()`. `remaining` is its new time to expiry. */
   renewed: LockEventSubject & { readonly remaining: number };
@@ -66,28 +56,22 @@ export interface LockEvents {
   leaked: LockEventSubject & { readonly held: number };
   /** The store did not confirm a release. It is retried in the background. */
   releaseFailed: LockEventSubject & { readonly cause: unknown };
-  /** This process became the leader. See `campaign()` and `@LeaderElection()`. */
+  /** This process became the leader. */
   leadershipAcquired: LockEventSubject & { readonly fencingToken: bigint | undefined };
-  /**
-   * This process stopped leading. `led` is the length of its term. `lost` is `true` if its lock was lost, and `false`
-   * if it stepped down.
-   */
+  /** This process stopped leading after `led` ms. Unless its lock was `lost`, it stepped down. */
   leadershipLost: LockEventSubject & {
     readonly fencingToken: bigint | undefined;
     readonly led: number;
     readonly lost: boolean;
   };
   /**
-   * A job started in this process. `scheduledAt` is the time of the tick in milliseconds since the epoch, or
-   * `undefined` for a direct call. Only a run with `catchUp` or `retries` has an `attempt`, which counts from 1.
+   * A job started in this process. `scheduledAt` is the tick in milliseconds since the epoch, or `undefined` for a
+   * direct call. Only a durable run has an `attempt`, which counts from 1.
    */
   jobStarted: LockEventSubject & { readonly scheduledAt: number | undefined; readonly attempt?: number };
   /** A job succeeded in this process. */
   jobFinished: LockEvents['jobStarted'] & { readonly duration: number };
-  /**
-   * A job threw in this process, or this process found that a durable run had ended without an outcome, as in a crash.
-   * `error` is then a `LockLostError`.
-   */
+  /** A job threw in this process. Or it found a durable run that had crashed, and `error` is a `LockLostError`. */
   jobFailed: LockEvents['jobStarted'] & { readonly error: unknown; readonly willRetry: boolean };
   /** A tick of a durable job has to wait, because `holder` has not finished the tick `behind`. */
   jobDelayed: LockEventSubject & { readonly scheduledAt: number; readonly behind: number; readonly holder: string };
@@ -104,10 +88,9 @@ export interface LockEvents {
     readonly holder?: string | undefined;
   };
   /**
-   * A store was opened. `backend` is its kind, such as `redis`, and `description` names its server and namespace.
-   *
-   * The stores open before `LockService` exists, so its `on()` misses this event and `storeWarning` at start-up. To
-   * receive them, subscribe to their diagnostics channels before `NestFactory.create()`.
+   * A store was opened. `backend` is its kind, such as `redis`, and `description` names its server and namespace. This
+   * and `storeWarning` precede `LockService` at start-up, so subscribe to their diagnostics channels before
+   * `NestFactory.create()`.
    */
   storeOpened: {
     readonly store: string;
@@ -115,14 +98,10 @@ export interface LockEvents {
     readonly description: string | undefined;
     readonly guarantees: StoreGuarantees;
   };
-  /**
-   * A store reported a problem that fails no call: a server setting under which locks can be lost, or repeated failures
-   * of its clean-up or of a wait without a deadline.
-   */
+  /** A store reported a problem that fails no call, such as a server setting under which locks can be lost. */
   storeWarning: { readonly store: string; readonly warning: string };
 }
 
-/** Returns the fields that identify a request's lock in an event. */
 export function about(
   { name }: { readonly name: string },
   { key, template }: { readonly key: string; readonly template?: string | undefined },
