@@ -85,23 +85,16 @@ export class RecentEvents implements OnModuleInit {
     const template = this.settings.showKeys ? event.template : this.declared.publicTemplate(event);
     const rows = this.rowsNow();
     const shown = rows.size < MAX_TEMPLATES_PER_MINUTE ? template : undefined;
-    const name = JSON.stringify([store, shown]);
-    let counts = rows.get(name);
-    if (counts === undefined) {
-      const none = { acquired: 0, longestWait: 0, contended: 0, unavailable: 0, lost: 0 };
-      rows.set(name, (counts = { store, template: shown, ...none }));
-    }
-    return counts;
+    const none = { store, template: shown, acquired: 0, longestWait: 0, contended: 0, unavailable: 0, lost: 0 };
+    return rows.getOrInsert(JSON.stringify([store, shown]), none);
   }
 
   private rowsNow(): Rows {
     const minute = minuteNow();
-    const known = this.minutes.get(minute);
-    if (known !== undefined) return known;
-    const rows: Rows = new Map();
-    this.minutes.set(minute, rows);
-    for (const past of this.minutes.keys()) if (past <= minute - MINUTES) this.minutes.delete(past);
-    return rows;
+    return this.minutes.getOrInsertComputed(minute, () => {
+      for (const past of this.minutes.keys()) if (past <= minute - MINUTES) this.minutes.delete(past);
+      return new Map();
+    });
   }
 }
 

@@ -84,7 +84,7 @@ describe.each([
 
   async function outcome(): Promise<string> {
     await page.getByRole('button', { name: 'Release', exact: true }).click();
-    return page.locator('#release-problem:not(:empty), #news:not(:empty)').innerText();
+    return page.locator('#dialog-problem:not(:empty), #news:not(:empty)').innerText();
   }
 
   it.each(['/locks', '/locks/'])('releases keys with spaces and newlines as they are shown at %s', async (path) => {

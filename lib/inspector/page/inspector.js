@@ -1,8 +1,8 @@
+import { jobActionOf, releaseOf } from './actions.js';
+import { Dialog } from './dialog.js';
 import { byId, keepingFocus, make, write } from './dom.js';
-import { JobDialog } from './job-dialog.js';
 import { showJobs } from './jobs.js';
 import { clearLocks, showLocks } from './locks.js';
-import { ReleaseDialog } from './release.js';
 import { send } from './request.js';
 import { showLeaders, showRecent } from './side.js';
 import { duration, outageOf } from './words.js';
@@ -24,12 +24,10 @@ const isPaused = () => pause.ariaPressed === 'true';
 const change = (render) => keepingFocus(render, fallbackOf);
 const fallbackOf = (control) => control.closest('nav:not([hidden])')?.querySelector(':enabled') ?? byId('held-title');
 
-function onDone(news) {
+const dialog = new Dialog((news) => {
   write(byId('news'), news ?? '');
   void refresh();
-}
-const dialog = new ReleaseDialog(onDone);
-const jobDialog = new JobDialog(onDone);
+});
 
 function currentRequest() {
   const { store, prefix } = find.elements;
@@ -85,7 +83,7 @@ function show({ body: state, problem: failure }, request) {
     problem = undefined;
     query.page = state.locks.page;
     const store = state.stores.find(({ name }) => name === find.elements.store.value);
-    showLocks(state, request.prefix, (lock) => dialog.open(lock, store));
+    showLocks(state, request.prefix, (lock) => dialog.open(releaseOf(lock, store)));
     shown = { request: JSON.stringify(currentRequest()), readAt: Date.now() - state.age };
   } else {
     problem = state?.locks ? outageOf(find.elements.store.value, state.locks) : failure;
@@ -120,7 +118,7 @@ function showSide(state) {
   showRecent(state);
   showLeaders(state);
   byId('more-leaders').hidden = !state.moreLeaders;
-  showJobs(state, (...action) => jobDialog.open(...action));
+  showJobs(state, (...action) => dialog.open(jobActionOf(...action)));
   byId('more-jobs').hidden = !state.moreJobs;
 }
 

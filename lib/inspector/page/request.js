@@ -11,13 +11,16 @@ export async function send(path, request) {
       signal: AbortSignal.timeout(10_000),
     });
     const body = await response.json().catch(() => undefined);
-    return { body, ...problemOf(response) };
+    return { body, ...problemOf(response, body?.outcome) };
   } catch {
     return { problem: 'The application is not responding.', isRefused: false };
   }
 }
 
-function problemOf({ status, type }) {
+function problemOf({ status, type }, outcome) {
+  if (outcome === 'unknown') return { problem: 'The store did not confirm the request.', isRefused: false };
+  if (outcome === 'cross-origin')
+    return { problem: 'The request seemed to be cross-site. A proxy must forward the Host header.', isRefused: true };
   if (type === 'opaqueredirect' || status === 401 || status === 403)
     return { problem: 'Access was denied. Sign in again and reload the page.', isRefused: true };
   if (status >= 400 && status < 500) return { problem: `The request was refused (status ${status}).`, isRefused: true };

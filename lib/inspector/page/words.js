@@ -29,11 +29,5 @@ export const count = (value, one, many = `${one}s`) => `${number(value)} ${value
 
 export const outageOf = (store, { unavailable }) => `The store "${store}" is not responding (${unavailable}).`;
 
-/** Ends a message, so that the outcome stays visible if a long key is cut off. */
-export const subjectOf = (store, key) => `Store "${store}", key ${key}`;
-
-/** For a response that does not name the key. */
-export const asTyped = (text) => `typed as ${JSON.stringify(text)}`;
-
 export const keyOf = ({ name, isPartial }) =>
   isPartial ? `${name}… (incomplete: the store lists only a part of this key)` : name;
