@@ -1,7 +1,8 @@
-import { afterEach, expect, it } from '@jest/globals';
+import { afterEach, describe, expect, it, jest } from '@jest/globals';
 import type { Provider } from '@nestjs/common';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import { Test, type TestingModule } from '@nestjs/testing';
+import { jobsCommand } from '../../../lib/cli/jobs-command.js';
 import { LockModule, LockService, OnOneInstance, WithoutOverlapping, type LockStore } from '../../../lib/index.js';
 import { LockInspectorModule } from '../../../lib/inspector/index.js';
 import { InspectorService } from '../../../lib/inspector/inspector.service.js';
@@ -112,4 +113,22 @@ it('responds before the page gives up, although a store never does', async () =>
   const app = await start('a', jobs, { stores: { second: fleet.storeWith({ inspect: hang }) } });
   const state = await Promise.race([stateOf(app), elapse(9_000)]);
   expect(state?.jobs.map(({ unavailable }) => unavailable)).toEqual([undefined, 'no response']);
+});
+
+describe('the secret for hidden keys', () => {
+  it.each([true, false])('is stored only if it is needed, and is no job, with showKeys: %s', async (showKeys) => {
+    const app = await start('a', [], { showKeys });
+    const state = await stateOf(app);
+    const secret = await fleet.locks.options.store.inspect('<tick>:<inspector>');
+    expect(secret === undefined).toBe(showKeys);
+    expect(JSON.stringify(state)).not.toContain(secret?.owner ?? '<inspector>');
+    using log = jest.spyOn(console, 'log').mockImplementation(() => undefined);
+    await jobsCommand(app.get(LockService), true);
+    expect(log.mock.calls).toEqual([['[]']]);
+  });
+
+  it('is not required of a store that refuses writes', async () => {
+    const app = await start('a', [], { showKeys: false, stores: { default: fleet.storeWith({ acquire: fail }) } });
+    expect((await stateOf(app)).locks).toMatchObject({ total: 0 });
+  });
 });
