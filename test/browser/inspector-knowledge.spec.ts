@@ -87,9 +87,9 @@ it('marks only the jobs and leaders of a store that is down, and names it', asyn
   await start();
   for (const name of ['default', 'second']) {
     await runDurable(`job-of-${name}`, { store: name });
-    await new Promise((resolve) =>
-      locks.campaign(`feed-of-${name}`, { store: name }, (lock) => (resolve(lock), hang())).catch(() => undefined),
-    );
+    const term = new Gate();
+    locks.campaign(`feed-of-${name}`, { store: name }, () => term.pass()).catch(() => undefined);
+    await term.reached;
   }
   await open();
   const failing = jest.spyOn(second, 'inspect').mockImplementation(down);

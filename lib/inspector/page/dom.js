@@ -26,7 +26,7 @@ export function showAll(parent, items, { idOf, create, update }) {
   for (const element of elements.values()) element.remove();
   wanted.forEach((element, index) => {
     // A move would drop the selection, so the other elements move instead.
-    if (element.parentNode === parent && getSelection().containsNode(element, true))
+    if (element.parentNode === parent && document.getSelection().containsNode(element, true))
       while (parent.children[index] !== element) parent.append(parent.children[index]);
     if (parent.children[index] !== element) parent.insertBefore(element, parent.children[index] ?? null);
   });
