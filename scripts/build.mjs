@@ -17,7 +17,7 @@ const CLI = { name: 'cli', source: 'lib/cli/main.ts' };
  */
 const CHUNKS = {
   foundation:
-    /^(utils|core\/(contract|deadline|errors|options|load-package|fingerprint|result-codec|keys\/(canonical|lock)-key))\b/,
+    /^(utils|core\/(contract|deadline|errors|options|load-package|fingerprint|result-codec|keys\/(canonical|listed|lock)-key))\b/,
   engine: /^core\/engine\//,
   nest: /^(core\/|nest\/|jobs\/|lock)/,
   stores: /^stores\/common\//,

@@ -3,10 +3,10 @@ import { hash } from 'node:crypto';
 import { holdersOf, modeOf, type ListedKey, type LockMode, type StoreHolder } from '../core/contract/index.js';
 import type { WaitingCalls } from '../core/engine/key-admin.js';
 import type { StoreName } from '../core/engine/reporting/lock-telemetry.js';
+import { readableKey } from '../core/keys/index.js';
 import { ownersOf, toHolder } from '../core/runtime/inspection.js';
 import type { JobProgress } from '../jobs/durable/job-inspection.js';
 import type { JobStatus } from '../jobs/job-operations.js';
-import { readableKey } from '../sql-access/key-hash.js';
 import type { KnownJob, LastTick } from './job-history.js';
 import type { RecentTemplate } from './recent-events.js';
 

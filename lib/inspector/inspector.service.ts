@@ -1,15 +1,14 @@
 import { Inject, Injectable } from '@nestjs/common';
-import { holdersOf, type ListedKey } from '../core/contract/index.js';
+import type { ListedKey } from '../core/contract/index.js';
 import { within } from '../core/deadline.js';
 import type { Backend } from '../core/engine/backend/backend.js';
 import { codeOf, isLockError, LockErrorCode } from '../core/errors/index.js';
-import { canonicalKey, CLAIM_PREFIX, searchAsTyped, typeable, withoutWildcard } from '../core/keys/index.js';
+import { canonicalKey, CLAIM_PREFIX, readableKey, searchAsTyped, typeable, withoutWildcard } from '../core/keys/index.js';
 import { MAX_LISTED_ELECTIONS } from '../core/runtime/campaign.js';
 import { runKey } from '../jobs/durable/cursor.js';
 import { progressOf } from '../jobs/durable/job-inspection.js';
 import { listJobs, OperatedJob, type JobStatus } from '../jobs/job-operations.js';
 import { LockService } from '../lock.service.js';
-import { mayBePartial, readableKey } from '../sql-access/key-hash.js';
 import { DeclaredLocks } from './declared-locks.js';
 import { HiddenKeys } from './hidden-keys.js';
 import { INSPECTOR_SETTINGS, type InspectorSettings } from './inspector-options.js';
@@ -178,14 +177,7 @@ export class InspectorService {
       limit: MAX_LISTED_LOCKS,
     };
     const listed = await admin.list(backend, request);
-    // A key is whole if its holder is found under it. Only a page of keys is checked, to limit the load.
-    const partial = new Set(listed.filter(({ key }) => mayBePartial(key)));
-    await Promise.all(
-      [...partial].slice(0, PAGE_SIZE).map(async (lock) => {
-        const found = await admin.inspect(backend, lock.key);
-        if (holdersOf(found).some(({ owner }) => owner === lock.owner)) partial.delete(lock);
-      }),
-    );
+    const partial = await admin.partialKeys(backend, listed);
     const found = listed
       .filter((lock) => partial.has(lock) || lock.key.startsWith(canonicalKey(start)))
       .map((lock) => this.heldLock(backend, lock, partial.has(lock)));

@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto';
+import { readableKey } from '../core/keys/listed-key.js';
 
 let last: { readonly key: string; readonly hash: Buffer } | undefined;
 
@@ -8,17 +9,6 @@ export function keyHash(key: string): Buffer {
   if (last?.key !== key) last = { key, hash: hash('sha256', key, 'buffer') };
   return last.hash;
 }
-
-/** etcd and ZooKeeper list as much of a key. */
-const MAX_READABLE_LENGTH = 1_000;
-
-/** Returns a key for display in a text column: truncated, and with NUL (which PostgreSQL rejects) replaced. */
-export function readableKey(key: string): string {
-  return key.replaceAll('\0', '\u{FFFD}').slice(0, MAX_READABLE_LENGTH);
-}
-
-/** Whether a listed key can be what {@link readableKey} has left of another one. */
-export const mayBePartial = (key: string): boolean => key.length === MAX_READABLE_LENGTH || key.includes('\u{FFFD}');
 
 /** Hexadecimal text is safe to inline in SQL. */
 export const hexHash = (key: string): string => keyHash(key).toString('hex');

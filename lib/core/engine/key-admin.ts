@@ -1,10 +1,13 @@
 import { holdersOf, type ListedKey, type ListRequest, type StoreInspection } from '../contract/index.js';
 import { LockUnavailableError } from '../errors/index.js';
-import { canonicalKey } from '../keys/index.js';
+import { canonicalKey, mayBePartial } from '../keys/index.js';
 import { optionError } from '../options/index.js';
 import type { Backend } from './backend/backend.js';
 import { checkedInspect, checkBoolean } from './backend/reply-validation.js';
 import type { KeyQueues } from './waiting/key-queues.js';
+
+/** Limits the load of one listing. Further keys that may be cut count as cut. */
+const MAX_VERIFIED_KEYS = 100;
 
 export interface WaitingCalls {
   readonly calls: number;
@@ -31,6 +34,17 @@ export class KeyAdmin {
     return callStore(backend, 'list', `${request.prefix}*`, () =>
       list({ ...request, prefix: canonicalKey(request.prefix) }),
     );
+  }
+
+  /** Returns the listed keys that the store has cut. A key is whole if its holder is found under it. */
+  async partialKeys(backend: Backend, listed: readonly ListedKey[]): Promise<Set<ListedKey>> {
+    const partial = new Set(listed.filter(({ key }) => mayBePartial(key)));
+    const checks = [...partial].slice(0, MAX_VERIFIED_KEYS).map(async (lock) => {
+      const holders = holdersOf(await this.inspect(backend, lock.key));
+      if (holders.some(({ owner }) => owner === lock.owner)) partial.delete(lock);
+    });
+    await Promise.all(checks);
+    return partial;
   }
 
   forceRelease(backend: Backend, spelled: string, owners?: readonly string[]): Promise<boolean> {

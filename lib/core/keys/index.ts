@@ -9,6 +9,7 @@ export {
   type MethodInfo,
   type ResolveKeys,
 } from './key-resolver.js';
+export { mayBePartial, readableKey } from './listed-key.js';
 export {
   checkKey,
   checkKeys,

@@ -1,9 +1,6 @@
 import type { HolderInfo } from '../../core/contract/index.js';
 import { parseJson } from '../../utils/parse-json.js';
 
-/** An entry's value has only the start of a long key, for operators and listings. */
-export const MAX_STORED_KEY_LENGTH = 1_000;
-
 export interface Entry {
   /** The entry's name on the server. It is unique only among the existing entries. */
   readonly id: string;

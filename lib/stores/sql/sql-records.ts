@@ -1,5 +1,6 @@
 import type { RecordState, RecordStore, RecordWatch } from '../../core/contract/index.js';
-import { keyHash, readableKey } from '../../sql-access/key-hash.js';
+import { readableKey } from '../../core/keys/listed-key.js';
+import { keyHash } from '../../sql-access/key-hash.js';
 import { readText, unlessNull } from '../../sql-access/results.js';
 import { unlessAborted } from '../../utils/cancellation.js';
 import { KeyListeners } from '../common/key-listeners.js';

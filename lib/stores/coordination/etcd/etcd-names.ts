@@ -1,6 +1,7 @@
 import { hash, randomBytes } from 'node:crypto';
+import { MAX_LISTED_KEY_LENGTH } from '../../../core/keys/listed-key.js';
 import type { EntryRequest } from '../queue-dialect.js';
-import { fieldsOf, MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
+import { fieldsOf } from '../queue-entry.js';
 
 /** `end` is exclusive. */
 export interface KeyRange {
@@ -63,7 +64,7 @@ export function newLeaseId(): string {
 /** Serializes an entry's value. The limit is omitted if it is 1, and 0 means unlimited. */
 export function entryValue({ key, owner, label, mode }: Omit<EntryRequest, 'wait' | 'signal'>): string {
   const limit = mode.limit === 1 ? undefined : Number.isFinite(mode.limit) ? mode.limit : 0;
-  return JSON.stringify({ key: key.slice(0, MAX_STORED_KEY_LENGTH), owner, label, limit });
+  return JSON.stringify({ key: key.slice(0, MAX_LISTED_KEY_LENGTH), owner, label, limit });
 }
 
 /** Returns an entry's holder limit. An unknown format, such as that of a later release, counts as exclusive. */

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto';
+import { MAX_LISTED_KEY_LENGTH } from '../../../core/keys/listed-key.js';
 import type { EntryRequest } from '../queue-dialect.js';
-import { MAX_STORED_KEY_LENGTH } from '../queue-entry.js';
 
 /**
  * The first unusable sequence number. The server's counter sticks at 2^31 - 1: it then repeats that number, and gives
@@ -32,7 +32,7 @@ export function isKeyNode(name: string): boolean {
 }
 
 export function entryValue(label: string, key: string): Buffer {
-  return Buffer.from(JSON.stringify({ label, key: key.slice(0, MAX_STORED_KEY_LENGTH) }));
+  return Buffer.from(JSON.stringify({ label, key: key.slice(0, MAX_LISTED_KEY_LENGTH) }));
 }
 
 export function parseEntryName(name: string): EntryName {

@@ -1,5 +1,6 @@
 import type { ListedKey, ListRequest, StoreGuarantees, StoreInspection } from '../../../core/contract/index.js';
-import { keyHash, readableKey } from '../../../sql-access/key-hash.js';
+import { readableKey } from '../../../core/keys/listed-key.js';
+import { keyHash } from '../../../sql-access/key-hash.js';
 import { notUnderstood, readBigint, readNumber, readText, unlessNull } from '../../../sql-access/results.js';
 import type { LockTables } from '../../../sql-access/table-names.js';
 import { unlessAborted } from '../../../utils/cancellation.js';
