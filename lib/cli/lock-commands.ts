@@ -14,6 +14,8 @@ import {
   CLAIM_PREFIX,
   isPattern,
   searchAsTyped,
+  typeable,
+  unescaped,
   withoutNamespace,
   withoutWildcard,
 } from '../core/keys/index.js';
@@ -32,6 +34,8 @@ interface Options {
   readonly yes: boolean;
   readonly tick?: string | undefined;
 }
+
+type ShownKey = ListedKey & { readonly isPartial?: true };
 
 export async function lockCommand(
   command: 'list' | 'jobs' | 'inspect' | 'release' | JobOperation,
@@ -74,7 +78,11 @@ async function list(
         'Pass the text that the keys start with, or nothing, and filter the output.',
     );
   }
-  const keys = [...found].sort((a, b) => (a.key < b.key ? -1 : 1)).slice(0, limit);
+  const first = found.toSorted((a, b) => (a.key < b.key ? -1 : 1)).slice(0, limit);
+  const partial = await engine.admin.partialKeys(backend, first);
+  const keys = first.map((each): ShownKey => (partial.has(each) ? { ...each, isPartial: true } : each));
+  if (partial.size > 0)
+    console.error('The store lists some keys only in part. To inspect or release one, pass all of it.');
   if (found.length > limit)
     console.error(`More keys are held than the ${limit} listed. Raise --limit, or use a longer prefix.`);
   if (asJson) return print(json(keys.map(shown)));
@@ -83,11 +91,15 @@ async function list(
 }
 
 /**
- * Explains why a key was not found, if it is a pattern or has the store's prefix. Guessing the intended key could evict
- * another holder, because any text is a valid key.
+ * Explains why a key was not found, if it is a pattern, is escaped or has the store's prefix. Guessing the intended key
+ * could evict another holder, because any text is a valid key.
  */
 async function refuseOtherSpelling(locks: LockService, command: string, typed: string): Promise<void> {
   refusePattern(command, typed, 'Find the keys with list, and pass one whole key.');
+  if (unescaped(typed) !== typed && (await inspect(locks, unescaped(typed))))
+    throw new LockKeyError(
+      `${command} takes the key itself, not the JSON string that list shows. In bash, write $'…'.`,
+    );
   const key = withoutNamespace(typed, locks.runtime.backend(undefined, command).store.description);
   if (key === typed || key === '' || (await inspect(locks, key)) === undefined) return;
   throw new LockKeyError(
@@ -102,7 +114,7 @@ function hintFor(key: string): string {
   return escaped === key || withoutSecrets(key) !== key ? '' : ` A decorator may have written it as "${escaped}".`;
 }
 
-function tableOf(keys: readonly ListedKey[]): string[] {
+function tableOf(keys: readonly ShownKey[]): string[] {
   return aligned([['KEY', 'HOLDER', 'AGE', 'REMAINING', 'TOKEN', 'WAITERS', 'MODE'], ...keys.flatMap(linesOf)]);
 }
 
@@ -132,12 +144,12 @@ async function release(locks: LockService, found: ListedKey, sure: boolean): Pro
     : print(`"${found.key}" is no longer held by that holder.`, 1);
 }
 
-function linesOf(found: ListedKey): string[][] {
-  const { key, waiters, limit = 1 } = found;
+function linesOf(found: ShownKey): string[][] {
+  const { key, isPartial, waiters, limit = 1 } = found;
   const { kind } = modeOf(limit);
   const mode = kind === 'permits' ? `${limit} permits` : kind;
   return holdersOf(found).map(({ label, owner, age, remaining, fence }) => [
-    key,
+    typeable(key) + (isPartial ? ' (incomplete)' : ''),
     label ?? owner ?? '-',
     seconds(age),
     seconds(remaining),

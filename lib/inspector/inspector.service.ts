@@ -3,7 +3,14 @@ import type { ListedKey } from '../core/contract/index.js';
 import { within } from '../core/deadline.js';
 import type { Backend } from '../core/engine/backend/backend.js';
 import { codeOf, isLockError, LockErrorCode } from '../core/errors/index.js';
-import { canonicalKey, CLAIM_PREFIX, readableKey, searchAsTyped, typeable, withoutWildcard } from '../core/keys/index.js';
+import {
+  canonicalKey,
+  CLAIM_PREFIX,
+  readableKey,
+  searchAsTyped,
+  typeable,
+  withoutWildcard,
+} from '../core/keys/index.js';
 import { MAX_LISTED_ELECTIONS } from '../core/runtime/campaign.js';
 import { runKey } from '../jobs/durable/cursor.js';
 import { progressOf } from '../jobs/durable/job-inspection.js';

@@ -46,3 +46,21 @@ it('reads no other schema than the URL names, on a PostgreSQL without fsync', as
   );
   expect(await cliOutput('list', '--url', url, '--options', '{"schema":"other"}')).toMatch(/^KEY .*\nin:other .*\n$/);
 });
+
+it('shows each key so that it cannot be taken for another', async () => {
+  const { url } = await started(PostgresServer.start());
+  const store = await opened(postgresStore({ connection: url, allowDataLoss: true }));
+  const [long, whole] = ['cut:'.padEnd(1_500, 'x'), 'whole:'.padEnd(1_000, 'x')];
+  for (const key of ['user:bob', 'user:bob ', long, whole]) await take(store, key, { ttl: 600_000 });
+  const run = (...args: string[]) => cliOutput(...args, '--url', url);
+
+  const keys = (await run('list')).split('\n').map((line) => line.split(/ {2}/)[0]);
+  expect(keys).toEqual(['KEY', `${long.slice(0, 1_000)} (incomplete)`, 'user:bob', '"user:bob "', whole, '']);
+  const listed = JSON.parse(await run('list', '--json')) as { isPartial?: true }[];
+  expect(listed.map(({ isPartial }) => isPartial)).toEqual([true, undefined, undefined, undefined]);
+  expect(await run('release', long, '--yes')).toContain('was released');
+
+  await expect(run('release', '"user:bob "', '--yes')).rejects.toMatchObject(failure('not the JSON string'));
+  expect(await run('release', 'user:bob ', '--yes')).toBe('"user:bob " was released.\n');
+  expect(await store.inspect('user:bob')).toBeDefined();
+});

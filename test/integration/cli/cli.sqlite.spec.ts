@@ -183,7 +183,7 @@ describe('the command line', () => {
 
   it('escapes control characters in keys and holders', async () => {
     await take('raw:\u001b[2J\n', 'shop\n1');
-    expect((await run(['list', 'raw:', '--url', url])).out).toContain('raw:\\u001b[2J\\u000a  shop\\u000a1');
+    expect((await run(['list', 'raw:', '--url', url])).out).toContain('"raw:\\u001b[2J\\n"  shop\\u000a1');
     expect((await run(['inspect', 'free:\u001b[2J', '--url', url])).out).toBe(
       `"free:\\u001b[2J" is free.\n${storeLines('distributed_lock')}`,
     );
