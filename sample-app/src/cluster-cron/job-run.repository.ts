@@ -27,7 +27,7 @@ export class JobRunRepository {
   }
 
   /** Runs `work` and adds it to the history of `job`. */
-  async record(job: string, work: () => Promise<void>): Promise<void> {
+  async record(job: string, work: () => Promise<unknown>): Promise<void> {
     const id = randomUUID();
     await sql`INSERT INTO job_run (id, job, instance, started)
       VALUES (${id}, ${job}, ${this.config.get('INSTANCE', { infer: true })}, ${Date.now()})`.execute(this.db);

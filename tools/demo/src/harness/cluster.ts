@@ -21,15 +21,25 @@ export function canPause(): boolean {
   }
 }
 
-/** The cron timer of a job has fired on an instance, or has led to a run that has started, stalled or completed. */
+/** What an instance knows of a tick, and the database does not. */
 export interface TickReport {
-  readonly type: 'timer' | 'run' | 'stalled' | 'completed';
+  /**
+   * `timer`: its cron timer has fired. `declined`: it has left the tick to another instance. `overlap`: it has skipped
+   * the tick, because the job's lock was taken. `deduplicated`: its run has found the invoice. `stalled`: its run waits
+   * to be killed.
+   */
+  readonly type: 'timer' | 'declined' | 'overlap' | 'deduplicated' | 'stalled';
   readonly job: string;
   readonly instance: string;
-  /** When the timer fired, in ms since the epoch. */
-  readonly firedAt: number;
-  /** The tick that the run was given. It is earlier than the timer if the job catches up or retries. */
-  readonly scheduledAt?: number;
+  /** The scheduled time, in ms since the epoch. */
+  readonly tick: number;
+}
+
+/** A time in which an instance was running, in ms since the epoch. */
+export interface Uptime {
+  readonly instance: string;
+  readonly from: number;
+  until: number;
 }
 
 /** An instance has acquired a lock. */
@@ -40,6 +50,9 @@ export interface Acquisition {
   /** In ms since the epoch. */
   readonly at: number;
 }
+
+/** A message from an instance to the harness. */
+export type Message = Omit<TickReport, 'instance'> | Omit<Acquisition, 'instance'>;
 
 /** The message that tells an instance which cron job to run, if any. */
 export interface JobSchedule {
@@ -56,6 +69,7 @@ export class Cluster {
   readonly tickReports: TickReport[] = [];
   /** When each instance was killed or had stopped, in ms since the epoch. */
   readonly exitTimes = new Map<string, number>();
+  readonly uptimes: Uptime[] = [];
   onAcquired: ((acquisition: Acquisition) => void) | undefined;
   readonly #workers = new Map<string, { readonly worker: Worker; state: InstanceState }>();
   #started = 0;
@@ -88,13 +102,18 @@ export class Cluster {
     return [...this.#workers].map(([name, { worker, state }]) => ({ name, state, pid: worker.process.pid! }));
   }
 
+  /** Returns `undefined` once the instance has exited. */
+  stateOf(name: string): InstanceState | undefined {
+    return this.#workers.get(name)?.state;
+  }
+
   async start(): Promise<Instance> {
     const name = `instance-${(this.#started += 1)}`;
     const worker = cluster.fork({ ...this.env, INSTANCE: name, PORT: '0' });
     this.#workers.set(name, { worker, state: 'starting' });
     this.#became(name, 'starting');
     worker.once('exit', () => this.#ended(name));
-    worker.on('message', (report: Omit<TickReport, 'instance'> | Omit<Acquisition, 'instance'>) => {
+    worker.on('message', (report: Message) => {
       if (report.type === 'acquired') this.onAcquired?.({ ...report, instance: name });
       else if (this.tickReports.push({ ...report, instance: name }) > MAX_TICK_REPORTS) this.tickReports.shift();
     });
@@ -193,6 +212,8 @@ export class Cluster {
 
   #became(name: string, state: InstanceState): Instance {
     const entry = this.#workers.get(name)!;
+    if (entry.state === 'running') this.uptimes.findLast(({ instance }) => instance === name)!.until = Date.now();
+    if (state === 'running') this.uptimes.push({ instance: name, from: Date.now(), until: Infinity });
     entry.state = state;
     if (state === 'killed' || state === 'stopped') this.exitTimes.set(name, Date.now());
     const instance = { name, state, pid: entry.worker.process.pid! };

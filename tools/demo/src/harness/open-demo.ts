@@ -53,6 +53,8 @@ async function openParts(
   await db.onModuleInit();
   if (db.dialect === 'postgres') onEnd(() => db.run(`DROP SCHEMA ${SCHEMA} CASCADE`));
   await db.run(UNCONSTRAINED_TABLE);
+  // On a server, a demo that was killed may have left its schema.
+  await db.run(`ALTER TABLE job_run ADD ${db.dialect === 'postgres' ? 'IF NOT EXISTS' : ''} tick DOUBLE PRECISION`);
 
   const observer = await NestFactory.createApplicationContext(LockModule.forRoot(lockOptions(locks, 'demo')), {
     logger: false,

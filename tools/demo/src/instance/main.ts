@@ -6,6 +6,7 @@ import type { NextFunction, Request, Response } from 'express';
 import { LockService } from 'nestjs-distributed-lock';
 import { AppModule } from '../../../../sample-app/src/app.module.js';
 import { BillingService } from '../../../../sample-app/src/cluster-cron/billing.service.js';
+import { InvoiceRepository } from '../../../../sample-app/src/cluster-cron/invoice.repository.js';
 import { JobRunRepository } from '../../../../sample-app/src/cluster-cron/job-run.repository.js';
 import { LockConfigService } from '../../../../sample-app/src/locks/lock-config.service.js';
 import { AddressService } from '../../../../sample-app/src/payment-callback/address.service.js';
@@ -13,7 +14,13 @@ import { SignatureGuard } from '../../../../sample-app/src/payment-callback/sign
 import { PartnerService } from '../../../../sample-app/src/points/partner.service.js';
 import { FlawedModule } from './flawed.module.js';
 import { keepsJobProgress, lockOptions } from './lock-options.js';
-import { controlJobs, reportTimers, TickReportingRepository } from './tick-reporting.repository.js';
+import { tellHarness } from './tell-harness.js';
+import {
+  controlJobs,
+  ReportingInvoiceRepository,
+  reportTimers,
+  TickReportingRepository,
+} from './tick-reporting.repository.js';
 
 const { INSTANCE, LOCKS, PARTNER_URL } = process.env as Record<'INSTANCE' | 'LOCKS' | 'PARTNER_URL', string>;
 
@@ -32,6 +39,8 @@ const builder = Test.createTestingModule({ imports: [AppModule, FlawedModule] })
   .useValue({ check: callPartner } satisfies AddressService)
   .overrideProvider(JobRunRepository)
   .useClass(TickReportingRepository)
+  .overrideProvider(InvoiceRepository)
+  .useClass(ReportingInvoiceRepository)
   // The scenarios compare the layers behind the guard, and send unsigned notices to each of them.
   .overrideGuard(SignatureGuard)
   .useValue({ canActivate: () => true });
@@ -43,11 +52,8 @@ app.use((_request: Request, response: Response, next: NextFunction) => {
   response.setHeader('X-Instance', INSTANCE);
   next();
 });
-// The callback ignores the error of a channel that the harness has closed.
-app
-  .get(LockService)
-  .on('acquired', ({ key }) => process.send?.({ type: 'acquired', key, at: Date.now() }, () => undefined));
+app.get(LockService).on('acquired', ({ key }) => tellHarness({ type: 'acquired', key, at: Date.now() }));
 controlJobs(app.get(SchedulerRegistry));
 await app.init();
-reportTimers(app.get(SchedulerRegistry));
+reportTimers(app.get(SchedulerRegistry), app.get(LockService));
 await app.listen(0, '127.0.0.1');

@@ -1,17 +1,15 @@
 import { sql } from 'kysely';
 import { setTimeout } from 'node:timers/promises';
-import type { JobRun } from '../../../../sample-app/src/cluster-cron/job-run.repository.js';
 import type { Cluster, TickReport } from '../harness/cluster.js';
 import { settings } from '../instance/lock-options.js';
 import type { Outcome, Play, Run } from '../harness/play.js';
-import { maxConcurrency } from './concurrency.js';
+import { waitFor } from '../harness/wait-for.js';
+import { countTicks, TICK_MS, tickOf, type JobRules, type Period, type TickRun } from './tick-count.js';
 
-const TICK_MS = 1_000;
 const TICKS = 3;
-const SLOW_JOB = 'slow-import';
 /** The minimum number of ticks in an outage. It also lasts until the new instances have started. */
 const OUTAGE_TICKS = 2;
-/** How long a run may be outstanding before its tick counts as missed. */
+/** How long a running instance may take over a tick before that counts as lost. */
 const RUN_TIMEOUT_MS = 15_000;
 
 export const clusterCron: Play = {
@@ -44,40 +42,43 @@ export const clusterCron: Play = {
   figures: [
     { name: 'ticks', title: 'ticks' },
     { name: 'runs', title: 'runs' },
-    { name: 'atOnce', title: 'concurrent runs' },
+    { name: 'atOnce', title: 'at once' },
     { name: 'skipped', title: 'skipped ticks' },
     { name: 'deduplicated', title: 'deduplicated', rare: true },
+    { name: 'extra', title: 'extra', rare: true },
+    { name: 'lost', title: 'lost', rare: true },
   ],
 
   async play(run, protection) {
     const disrupt = DISRUPTIONS[protection];
-    const job = JOBS[protection] ?? 'report';
-    // The live counter and the final table share this period, so that they agree.
-    const period: Period = { from: Date.now(), until: Infinity };
-    const hasOutage = protection === 'outage' || protection === 'durable';
+    const job = new ObservedJob(run, JOBS[protection] ?? { name: 'report' });
+    const { name, hasOutage, withoutOverlapping } = job.plan;
     run.watch({
-      locks: job === SLOW_JOB ? [job] : [],
-      data: async (): Promise<Record<string, number>> =>
-        hasOutage
-          ? { runs: countScheduled(reportsFor(run, job), period).runs, invoices: await countInvoices(run, period) }
-          : { runs: countTicks(reportsOf(run, job, period)).runs },
+      locks: withoutOverlapping ? [name] : [],
+      data: async () => ({ runs: (await job.runs()).length, ...(hasOutage && { invoices: await job.invoices() }) }),
     });
-    run.cluster.schedule(job);
     try {
-      if (hasOutage) return await ticksAroundOutage(run, job, period);
-      return await (disrupt ? disturbedTicks(run, job, period, disrupt) : regularTicks(run, job, period));
+      await job.start();
+      if (hasOutage) await ticksAroundOutage(run, job);
+      else await (disrupt ? disturbedTicks(run, job, disrupt) : regularTicks(run, job));
+      return await job.end();
     } finally {
       run.cluster.schedule(undefined);
     }
   },
 };
 
+interface JobPlan extends JobRules {
+  readonly name: string;
+  readonly hasOutage?: boolean;
+}
+
 /** The job that each strategy observes. The default is `report`. */
-const JOBS: Readonly<Record<string, string>> = {
-  plain: 'plain',
-  'without-overlapping': SLOW_JOB,
-  outage: 'plain-billing',
-  durable: 'billing',
+const JOBS: Readonly<Record<string, JobPlan>> = {
+  plain: { name: 'plain' },
+  'without-overlapping': { name: 'slow-import', withoutOverlapping: true },
+  outage: { name: 'plain-billing', hasOutage: true },
+  durable: { name: 'billing', hasOutage: true, retries: true },
 };
 
 type Disruption = (cluster: Cluster, instance: string) => unknown;
@@ -89,183 +90,152 @@ const DISRUPTIONS: Readonly<Record<string, Disruption>> = {
   'instance-stopped': (cluster, name) => cluster.stop(name).then(() => cluster.start()),
 };
 
-/** Observes a few ticks. */
-async function regularTicks(run: Run, job: string, period: Period): Promise<Outcome> {
-  run.step(`The job is scheduled on every instance for ${(TICKS * TICK_MS) / 1_000} s`);
-  period.from = tickOf((await nextRun(run, job)).started);
-  period.until = period.from + TICKS * TICK_MS;
-  // Stops the job between its last tick and the next one.
-  await setTimeout(Math.max(0, period.until - TICK_MS / 2 - Date.now()), undefined, { signal: run.signal });
-  run.cluster.schedule(undefined);
-  await setTimeout(TICK_MS / 2, undefined, { signal: run.signal });
-  if (job !== SLOW_JOB) return oneRunPerTick(run, job, period);
-  // The last run must not extend into the next strategy.
-  while (await run.locks.inspect(job)) await setTimeout(20, undefined, { signal: run.signal });
-  const atOnce = maxConcurrency(await jobRuns(run, job, period), run.cluster);
-  const { ticks, runs, missed } = countTicks(reportsOf(run, job, period));
-  // This job skips ticks on purpose.
-  return { figures: { ticks, runs, atOnce, skipped: missed.length, deduplicated: 0 }, faults: Math.max(0, atOnce - 1) };
+/** Observes a few ticks, and further ones until a run has followed one that was killed or paused. */
+async function regularTicks(run: Run, job: ObservedJob): Promise<void> {
+  const { cluster } = run;
+  run.step('The job is scheduled on every instance');
+  const awaitsSuccessor = async (): Promise<boolean> => {
+    const last = (await job.runs()).at(-1);
+    return last === undefined || (last.ended === null && cluster.stateOf(last.instance) !== 'running');
+  };
+  await sleepUntil(run, job.period.from + (TICKS - 0.5) * TICK_MS);
+  while (await awaitsSuccessor()) await sleepUntil(run, tickOf(Date.now()) + 1.5 * TICK_MS);
 }
 
 /** Disrupts the instance that ran the last tick, and observes the following ticks. */
-async function disturbedTicks(run: Run, job: string, period: Period, disrupt: Disruption): Promise<Outcome> {
-  const { instance: owner, started } = await betweenRuns(run, job);
-  period.from = tickOf(started);
+async function disturbedTicks(run: Run, job: ObservedJob, disrupt: Disruption): Promise<void> {
+  const { cluster } = run;
+  // A process that is killed after its claim loses the run, so no run may be in progress or imminent.
+  const { instance: owner, tick } = await waitFor(run, async () => {
+    const last = (await job.runs()).at(-1);
+    const isIdle = last?.ended && Date.now() < last.tick + 0.8 * TICK_MS;
+    return isIdle && cluster.stateOf(last.instance) === 'running' && last;
+  });
   run.step(`${owner} ran the last tick`);
-  await Promise.all([
-    disrupt(run.cluster, owner),
-    nextRun(run, job, owner).then((next) => run.step(`${next.instance} has started a run`)),
-  ]);
-  if (run.cluster.instances.some(({ name }) => name === owner)) {
-    run.cluster.resume(owner);
-    await setTimeout(TICK_MS, undefined, { signal: run.signal });
-  }
-  period.until = tickOf(Date.now()) + TICK_MS;
-  await setTimeout(period.until - Date.now(), undefined, { signal: run.signal });
-  return oneRunPerTick(run, job, period, owner);
+  const takeover = async (): Promise<void> => {
+    const next = await waitFor(run, async () => {
+      // A visitor may have killed the others.
+      if (cluster.instances.every(({ name }) => name === owner)) cluster.resume(owner);
+      return (await job.runs()).find((each) => each.tick > tick);
+    });
+    run.step(`${next.instance} has started a run`);
+  };
+  await Promise.all([disrupt(cluster, owner), takeover()]);
+  const isBack = cluster.stateOf(owner) !== undefined;
+  cluster.resume(owner);
+  await sleepUntil(run, tickOf(Date.now()) + (isBack ? 1.5 : 0.5) * TICK_MS);
 }
 
 /** Kills all instances just before a run completes, and observes the ticks until new ones have run the current one. */
-async function ticksAroundOutage(run: Run, job: string, period: Period): Promise<Outcome> {
-  const { cluster, signal } = run;
-  period.from = (await reportSince(run, job, 'completed', Date.now())).scheduledAt!;
-  cluster.schedule(job, { stalls: true });
-  const { instance } = await reportSince(run, job, 'stalled', period.from);
+async function ticksAroundOutage(run: Run, job: ObservedJob): Promise<void> {
+  const { cluster } = run;
+  const { name } = job.plan;
+  const completedSince = (time: number): Promise<TickRun> =>
+    waitFor(run, async () => (await job.runs()).find(({ tick, ended }) => tick >= time && ended !== null));
+  await completedSince(job.period.from);
+  cluster.schedule(name, { stalls: true });
+  const { instance } = await waitFor(run, () => job.reports().find(({ type }) => type === 'stalled'));
   run.step(`${instance} has added an invoice, but its run has not completed`);
   const killedAt = Date.now();
-  const names = cluster.instances.map(({ name }) => name);
+  const names = cluster.instances.map((each) => each.name);
   // The new ones are forked first, because the harness ends a run that has no instances.
-  const replaced = Promise.all([...names.map(() => cluster.start()), ...names.map((name) => cluster.kill(name))]);
+  const replaced = Promise.all([...names.map(() => cluster.start()), ...names.map((each) => cluster.kill(each))]);
   cluster.schedule(undefined);
   await replaced;
-  await setTimeout(Math.max(0, killedAt + OUTAGE_TICKS * TICK_MS - Date.now()), undefined, { signal });
+  await sleepUntil(run, killedAt + OUTAGE_TICKS * TICK_MS);
 
-  cluster.schedule(job);
+  cluster.schedule(name);
   run.step(`New instances schedule the job after ${Math.round((Date.now() - killedAt) / 1_000)} s`);
   // A durable job runs its ticks in order, so none before this one is outstanding.
-  period.until = (await reportSince(run, job, 'completed', Date.now())).scheduledAt! + TICK_MS;
-  const { ticks, runs, skipped, lost, extra } = countScheduled(reportsFor(run, job), period);
-  const invoices = await countInvoices(run, period);
-  run.step(`${ticks - lost} of ${ticks} ticks have completed, and ${runs} runs have added ${invoices} invoices`);
-  const atOnce = maxConcurrency(await jobRuns(run, job, { from: period.from, until: Infinity }), cluster);
-  return { figures: { ticks, runs, atOnce, skipped, deduplicated: runs - invoices }, faults: lost + extra };
+  job.period.until = (await completedSince(Date.now())).tick + TICK_MS;
 }
 
-/** Waits for a report of a run whose tick is not before `time`. */
-async function reportSince(run: Run, job: string, type: TickReport['type'], time: number): Promise<TickReport> {
-  for (;;) {
-    const found = reportsFor(run, job).find((each) => each.type === type && each.scheduledAt! >= time);
-    if (found) return found;
-    await setTimeout(20, undefined, { signal: run.signal });
+/** A job, and what happens to it from its first tick on. */
+class ObservedJob {
+  /** The live counter and the final table share it, so that they agree. */
+  readonly period: Period = { from: Infinity, until: Infinity };
+
+  constructor(
+    private readonly run: Run,
+    readonly plan: JobPlan,
+  ) {}
+
+  /** Schedules the job, and waits for its first tick. */
+  async start(): Promise<void> {
+    const { cluster } = this.run;
+    const now = Date.now();
+    cluster.schedule(this.plan.name);
+    const isFirst = ({ type, job, tick }: TickReport) => type === 'timer' && job === this.plan.name && tick > now;
+    this.period.from = (await waitFor(this.run, () => cluster.tickReports.find(isFirst))).tick;
+  }
+
+  /** Stops the job, waits for what the instances have begun, and counts. */
+  async end(): Promise<Outcome> {
+    const { run, plan, period } = this;
+    const { cluster } = run;
+    cluster.schedule(undefined);
+    period.until = Math.min(period.until, tickOf(Date.now()) + TICK_MS);
+    // A timer that fires later belongs to no tick of the period.
+    if (!plan.hasOutage) await sleepUntil(run, period.until);
+    let deadline = Date.now() + RUN_TIMEOUT_MS;
+    await waitFor(run, async () => {
+      const states = (await this.#busyInstances()).map((name) => cluster.stateOf(name));
+      if (states.includes('paused')) deadline = Date.now() + RUN_TIMEOUT_MS;
+      return states.every((state) => state === undefined) || Date.now() > deadline;
+    });
+
+    const runs = await this.runs();
+    // In an outage, an instance that is up may not have the job yet.
+    const uptimes = plan.hasOutage ? [] : cluster.uptimes;
+    const figures = countTicks({ runs, reports: this.reports(), uptimes, exitTimes: cluster.exitTimes }, period, plan);
+    for (const { instance, tick } of runs.filter(({ ended }) => ended === null)) {
+      const other = runs.find((each) => each.tick === tick && each.ended !== null);
+      const fate = other ? `${other.instance} has completed that tick` : 'nobody has repeated it, so it is lost';
+      run.step(`The run of ${instance} has not completed, and ${fate}`);
+    }
+    if (plan.hasOutage) {
+      const { ticks, lost } = figures;
+      const invoices = await this.invoices();
+      run.step(
+        `${ticks - lost} of ${ticks} ticks have completed, and ${runs.length} runs have added ${invoices} invoices`,
+      );
+    }
+    return { figures, faults: figures.lost + figures.extra };
+  }
+
+  async runs(): Promise<TickRun[]> {
+    if (this.period.from === Infinity) return [];
+    const { rows } = await sql<TickRun>`SELECT instance, tick, started, ended FROM job_run
+      WHERE job = ${this.plan.name} AND tick >= ${this.period.from} ORDER BY started`.execute(this.run.db);
+    return rows.filter(({ tick }) => this.#includes(tick));
+  }
+
+  reports(): TickReport[] {
+    return this.run.cluster.tickReports.filter(({ job, tick }) => job === this.plan.name && this.#includes(tick));
+  }
+
+  async invoices(): Promise<number> {
+    const { rows } = await sql<{ tick: unknown }>`SELECT period_end AS tick FROM invoice`.execute(this.run.db);
+    return rows.filter(({ tick }) => this.#includes(Number(tick))).length;
+  }
+
+  /** Returns the instances that have not completed a run, or have not yet decided about a tick. */
+  async #busyInstances(): Promise<string[]> {
+    const runs = await this.runs();
+    const reports = this.reports();
+    const decisions = [...runs, ...reports.filter(({ type }) => type !== 'timer')];
+    const isDecided = ({ instance, tick }: TickReport): boolean =>
+      // A durable job leaves a tick to another instance without an event.
+      decisions.some((each) => each.tick === tick && (each.instance === instance || this.plan.retries));
+    const undecided = reports.filter((each) => !isDecided(each));
+    return [...runs.filter(({ ended }) => ended === null), ...undecided].map(({ instance }) => instance);
+  }
+
+  #includes(tick: number): boolean {
+    return tick >= this.period.from && tick < this.period.until;
   }
 }
 
-async function countInvoices({ db }: Run, { from, until }: Period): Promise<number> {
-  const { rows } = await sql<{ time: unknown }>`SELECT period_end AS time FROM invoice
-    WHERE period_end >= ${from}`.execute(db);
-  return rows.filter(({ time }) => Number(time) < until).length;
-}
-
-/**
- * Compares the runs with the schedule, because no timer fires during an outage. A tick is `skipped` if no run of it has
- * started, and `lost` if none has completed.
- */
-export function countScheduled(
-  reports: readonly TickReport[],
-  { from, until }: Period,
-): Record<'ticks' | 'runs' | 'skipped' | 'lost' | 'extra', number> {
-  const ticksOf = (type: TickReport['type']): number[] =>
-    reports.flatMap((each) => (each.type === type ? each.scheduledAt! : [])).filter((at) => at >= from && at < until);
-  const [started, completed] = [ticksOf('run'), ticksOf('completed')];
-  const ticks = (until - from) / TICK_MS;
-  const served = new Set(completed).size;
-  const skipped = ticks - new Set(started).size;
-  return { ticks, runs: started.length, skipped, lost: ticks - served, extra: completed.length - served };
-}
-
-/**
- * Waits until the run of the current tick has ended and the next tick is not imminent, and returns that run. A process
- * that is killed after its claim loses the run.
- */
-async function betweenRuns(run: Run, job: string): Promise<JobRun> {
-  for (;;) {
-    const from = tickOf((await nextRun(run, job)).started);
-    await setTimeout(TICK_MS / 5, undefined, { signal: run.signal });
-    const period = { from, until: Infinity };
-    const last = (await jobRuns(run, job, period)).at(-1);
-    const isServed = countTicks(reportsOf(run, job, period)).runs > 0;
-    if (last?.ended && isServed && Date.now() < from + 0.8 * TICK_MS) return last;
-  }
-}
-
-/** Waits for the next run to start, ignoring runs on the instance `except`. */
-async function nextRun(run: Run, job: string, except?: string): Promise<JobRun> {
-  const now = Date.now();
-  for (;;) {
-    const found = (await jobRuns(run, job, { from: now, until: Infinity })).find(({ instance }) => instance !== except);
-    if (found) return found;
-    await setTimeout(20, undefined, { signal: run.signal });
-  }
-}
-
-/** A time range in milliseconds since the epoch. `until` is exclusive. */
-interface Period {
-  from: number;
-  until: number;
-}
-
-/** Returns the runs that started in a period. */
-async function jobRuns({ db }: Run, job: string, { from, until }: Period): Promise<readonly JobRun[]> {
-  const { rows } = await sql<JobRun>`SELECT instance, started, ended FROM job_run
-    WHERE job = ${job} AND started >= ${from} ORDER BY started`.execute(db);
-  return rows.filter(({ started }) => started < until);
-}
-
-function tickOf(time: number): number {
-  return time - (time % TICK_MS);
-}
-
-function reportsFor({ cluster }: Run, job: string): TickReport[] {
-  return cluster.tickReports.filter((each) => each.job === job);
-}
-
-/** Returns the reports of the timers that fired in a period. */
-function reportsOf(run: Run, job: string, { from, until }: Period): TickReport[] {
-  return reportsFor(run, job).filter(({ firedAt }) => firedAt >= from && firedAt < until);
-}
-
-/**
- * Assigns each run to the tick of its timer. A second in which no timer fired, because the whole machine stalled, is
- * not a tick.
- *
- * @param takenOut an instance that may have ended between its timer and its claim
- */
-export function countTicks(
-  reports: readonly TickReport[],
-  takenOut?: string,
-): { ticks: number; runs: number; extra: number; missed: number[] } {
-  const runs = reports.filter(({ type }) => type === 'run').map(({ firedAt }) => tickOf(firedAt));
-  const served = new Set(runs);
-  const due = new Set(reports.filter(({ instance }) => instance !== takenOut).map(({ firedAt }) => tickOf(firedAt)));
-  const missed = [...due].filter((tick) => !served.has(tick));
-  return { ticks: served.size + missed.length, runs: runs.length, extra: runs.length - served.size, missed };
-}
-
-/** Counts each tick without a run, and each further run of a tick, as a fault. */
-async function oneRunPerTick(run: Run, job: string, period: Period, takenOut?: string): Promise<Outcome> {
-  const count = (): ReturnType<typeof countTicks> => countTicks(reportsOf(run, job, period), takenOut);
-  const deadline = Date.now() + RUN_TIMEOUT_MS;
-  while (count().missed.length > 0 && Date.now() < deadline) await setTimeout(20, undefined, { signal: run.signal });
-  const atOnce = maxConcurrency(await jobRuns(run, job, period), run.cluster);
-  const { ticks, runs, extra, missed } = count();
-  return {
-    figures: { ticks, runs, atOnce, skipped: missed.length, deduplicated: 0 },
-    faults: missed.length + extra,
-    problems: [
-      ...(ticks === 0 ? ['no tick was observed'] : []),
-      ...(run.cluster.instances.some(({ state }) => state === 'running')
-        ? []
-        : ['no instance was left to run the job']),
-    ],
-  };
+function sleepUntil({ signal }: Run, time: number): Promise<void> {
+  return setTimeout(Math.max(0, time - Date.now()), undefined, { signal });
 }

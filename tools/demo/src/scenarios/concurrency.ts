@@ -8,10 +8,17 @@ export interface Span {
   readonly ended: number | null;
 }
 
-/** Returns the largest number of spans in progress at once. One that never finished has ended with its instance. */
-export function maxConcurrency(spans: readonly Span[], { exitTimes }: Pick<Cluster, 'exitTimes'>): number {
+type Exits = Pick<Cluster, 'exitTimes'>;
+
+/** Returns the number of spans in progress at the start of one. One that never finished has ended with its instance. */
+export function concurrencyOf(span: Span, spans: readonly Span[], { exitTimes }: Exits): number {
   const endOf = ({ instance, ended }: Span): number => ended ?? exitTimes.get(instance) ?? Infinity;
-  const during = (moment: number): number =>
-    spans.filter((span) => span.started <= moment && endOf(span) > moment).length;
-  return Math.max(0, ...spans.map(({ started }) => during(started)));
+  return (
+    1 + spans.filter((other) => other !== span && other.started <= span.started && endOf(other) > span.started).length
+  );
+}
+
+/** Returns the largest number of spans in progress at once. */
+export function maxConcurrency(spans: readonly Span[], exits: Exits): number {
+  return Math.max(0, ...spans.map((span) => concurrencyOf(span, spans, exits)));
 }
