@@ -1,8 +1,5 @@
 // The options and the output of the demo. `npm run demo` checks the verdict of every strategy by itself.
-import { beforeAll, describe, expect, it, jest } from '@jest/globals';
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
-import type { RunResult } from '../../../tools/demo/src/harness/demo-contract.js';
+import { expect, it, jest } from '@jest/globals';
 import { hasServer } from '../../../tools/servers/binaries.mjs';
 import { demo, demoWith, EXPECTED, runs, TIMEOUT_MS } from './demo-command.js';
 
@@ -35,11 +32,11 @@ if (hasServer('postgres')) {
 }
 
 it('shows what each missing layer of the payment callback lets through, and only that', async () => {
-  const none = { checks: 0, burst: 0, cancelled: 0, manual: 0 };
+  const none = { checks: 0, later: 0, burst: 0, cancelled: 0, manual: 0 };
   const some = expect.any(Number);
   const results = await runs('payment-callback');
   expect(Object.fromEntries(results.map(({ protection, figures }) => [protection, figures]))).toEqual({
-    unprotected: { checks: some, burst: some, cancelled: 1, manual: 1 },
+    unprotected: { checks: some, later: 0, burst: some, cancelled: 1, manual: 1 },
     'without-lock': { ...none, checks: some },
     'without-record': { ...none, cancelled: 1 },
     'without-constraint': { ...none, manual: 1 },
@@ -58,40 +55,6 @@ it('names the reason why an instance has not started', async () => {
   await expect(demoWith(env, ['transfer/together'])).rejects.toThrow(
     /The demo failed: instance-\d exited during start-up: Error: the disk is full/,
   );
-});
-
-describe('when a visitor disturbs the holder', () => {
-  // It compiles the demo.
-  beforeAll(() => demo('flash-sale/update'));
-
-  async function visit(action: 'kill' | 'pause', ...paths: string[]) {
-    const args = ['test/faults/demo/demo-visitor.mjs', action, ...paths];
-    const { stdout } = await promisify(execFile)(process.execPath, args, { env: { ...process.env, NODE_OPTIONS: '' } });
-    return JSON.parse(stdout) as (RunResult & { holder: string; lines: string[] })[];
-  }
-
-  it('a killed run is not concurrent with the next, and a later run does not mention it', async () => {
-    const [killed, later] = await visit('kill', 'cluster-cron/without-overlapping', 'cluster-cron/without-overlapping');
-    expect(killed).toMatchObject({ figures: { atOnce: 1 }, faults: 0 });
-    expect(killed!.lines).toContain(`${killed!.holder} is killed`);
-    expect(later!.lines.join()).not.toMatch(/takes over|killed/);
-  });
-
-  it('two vouchers come with two concurrent holders', async () => {
-    expect(await visit('pause', 'settlement/renewed')).toMatchObject([
-      { figures: { atOnce: 2, vouchers: 2 }, faults: 1 },
-    ]);
-  });
-
-  it('a killed holder makes no late write, and its run does not pass', async () => {
-    const { holder, lines, ...result } = (await visit('kill', 'settlement/fenced'))[0]!;
-    expect(result).toMatchObject({ figures: { refused: 0, vouchers: 1 }, faults: 0, ok: false });
-    expect(lines.findLast((line) => line.startsWith(`${holder} `))).toBe(`${holder} is killed`);
-  });
-
-  it('the address check that a killed holder leaves to its successor is no fault', async () => {
-    expect(await visit('kill', 'payment-callback/all-layers')).toMatchObject([{ faults: 0, ok: true }]);
-  });
 });
 
 it('writes the table to a pipe, but no progress', async () => {

@@ -9,6 +9,7 @@ export class Stage {
   #instances = new Map();
   #locks = new Map();
   #answeredBy = {};
+  #working = [];
   /** Whether a run is in progress. */
   #runs = false;
   /** The scenario of the last run. */
@@ -21,6 +22,7 @@ export class Stage {
     this.#instances = new Map(left.map((instance) => [instance.name, instance]));
     this.#locks.clear();
     this.#answeredBy = {};
+    this.#working = [];
     byId('steps').replaceChildren();
     byId('data').replaceChildren();
     this.requests({ sent: 0, answered: 0, answeredBy: {} });
@@ -41,6 +43,7 @@ export class Stage {
     this.#runs = false;
     // The store is no longer polled.
     this.#locks.clear();
+    this.#working = [];
     this.#show();
   }
 
@@ -56,6 +59,11 @@ export class Stage {
 
   lock(lock) {
     this.#locks.set(lock.key, lock);
+    this.#show();
+  }
+
+  working({ instances }) {
+    this.#working = instances;
     this.#show();
   }
 
@@ -94,7 +102,9 @@ export class Stage {
     const paused = instances.filter(({ state }) => this.#runs && state === 'paused');
     write(
       byId('paused'),
-      paused.length > 0 ? `Paused: ${paused.map(({ name }) => name).join(', ')}. Requests there wait.` : '',
+      paused.length > 0
+        ? `Paused: ${paused.map(({ name }) => name).join(', ')}. Requests there wait. A pause ends after at most 10 s.`
+        : '',
     );
     showAll(byId('instances'), instances, {
       idOf: ({ name }) => name,
@@ -104,12 +114,16 @@ export class Stage {
         const held = locks.filter(({ holder }) => holder === name);
         const answered = this.#answeredBy[name];
         const gone = GONE.includes(state);
-        item.className = `${state}${held.length > 0 && !gone ? ' holds' : ''}`;
+        // One instance can run both the holder and a call that has lost the lock.
+        const isStale = !gone && locks.length > 0 && this.#working.filter((each) => each === name).length > held.length;
+        item.className = state;
+        item.classList.toggle('holds', held.length > 0 && !gone);
+        item.classList.toggle('stale', isStale);
         write(pause, state === 'paused' ? 'Resume' : 'Pause');
         pause.ariaLabel = `${pause.textContent} ${name}`;
         pause.hidden = kill.hidden = state !== 'running' && state !== 'paused';
         write(work, `${state}${answered ? `, ${count(answered, 'request')} served` : ''}`);
-        write(holds, held.length === 0 ? '' : `${gone ? 'still ' : ''}holds the lock`);
+        write(holds, describeHold(held.length > 0, isStale, gone));
       },
     });
     showAll(byId('locks'), locks, {
@@ -118,6 +132,11 @@ export class Stage {
       update: (item, lock) => write(item.lastChild, ` ${describeLock(lock)}`),
     });
   }
+}
+
+function describeHold(holds, isStale, gone) {
+  if (isStale) return holds ? 'runs two holders' : 'acts as the holder';
+  return holds ? `${gone ? 'still ' : ''}holds the lock` : '';
 }
 
 function describeLock({ holder, fencingToken, waiters }) {

@@ -9,7 +9,7 @@ export const ACCEPT_TIMEOUT_MS = 8_000;
 export const RESPONSE_TIMEOUT_MS = WAIT_MS + 10_000;
 const PROBE_TIMEOUT_MS = 20_000;
 
-interface Reply {
+export interface Reply {
   readonly status: number;
   readonly body: string;
   /** The instance that responded. */
@@ -28,6 +28,8 @@ export interface RequestOptions {
    * attempt, because on a slow machine the abandoned connections lengthen the queue of those that wait to be accepted.
    */
   readonly acceptTimeout?: number;
+  /** Receives the response of each attempt, also one that is retried. */
+  readonly onReply?: (reply: Reply) => void;
   readonly signal: AbortSignal;
 }
 
@@ -35,12 +37,13 @@ export interface RequestOptions {
 export async function post(
   url: string,
   body: object,
-  { acceptTimeout = ACCEPT_TIMEOUT_MS, signal }: RequestOptions,
+  { acceptTimeout = ACCEPT_TIMEOUT_MS, onReply, signal }: RequestOptions,
 ): Promise<FinalReply> {
   const start = performance.now();
   for (let attempts = 1; ; attempts += 1) {
     try {
       const reply = await postOnce(url, body, acceptTimeout * 2 ** (attempts - 1), signal);
+      onReply?.(reply);
       if (reply.status >= 500) throw new Error(`status ${reply.status}: ${reply.body}`);
       return { ...reply, time: performance.now() - start };
     } catch (cause) {

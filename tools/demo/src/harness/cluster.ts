@@ -52,7 +52,7 @@ export interface Acquisition {
 }
 
 /** A message from an instance to the harness. */
-export type Message = Omit<TickReport, 'instance'> | Omit<Acquisition, 'instance'>;
+export type Message = Omit<TickReport, 'instance'> | Omit<Acquisition, 'instance'> | { readonly type: 'payment' };
 
 /** The message that tells an instance which cron job to run, if any. */
 export interface JobSchedule {
@@ -70,6 +70,8 @@ export class Cluster {
   /** When each instance was killed or had stopped, in ms since the epoch. */
   readonly exitTimes = new Map<string, number>();
   readonly uptimes: Uptime[] = [];
+  /** How many payments the instances have begun. */
+  payments = 0;
   onAcquired: ((acquisition: Acquisition) => void) | undefined;
   readonly #workers = new Map<string, { readonly worker: Worker; state: InstanceState }>();
   #started = 0;
@@ -115,6 +117,7 @@ export class Cluster {
     worker.once('exit', () => this.#ended(name));
     worker.on('message', (report: Message) => {
       if (report.type === 'acquired') this.onAcquired?.({ ...report, instance: name });
+      else if (report.type === 'payment') this.payments += 1;
       else if (this.tickReports.push({ ...report, instance: name }) > MAX_TICK_REPORTS) this.tickReports.shift();
     });
     let reason: string | undefined;
@@ -158,17 +161,22 @@ export class Cluster {
     await this.#end(name, 'stopping', 'SIGTERM').finally(() => clearTimeout(limit));
   }
 
-  /**
-   * Pauses an instance between its writes. During a write it would keep the SQLite file locked, and block all other
-   * instances. Does nothing unless the instance is running.
-   */
+  /** Does nothing unless the instance is running. */
   pause(name: string): void {
-    if (this.#workers.get(name)?.state !== 'running') return;
-    withWriteLocks(this.sqliteFiles, () => {
-      this.#worker(name).process.kill('SIGSTOP');
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SIGNAL_DELIVERY_MS);
-    });
+    if (this.stateOf(name) !== 'running') return;
+    this.#freeze(name);
     this.#became(name, 'paused');
+  }
+
+  /** Keeps an instance from doing anything during `callback`, if the system can. This is not reported as a pause. */
+  async whileFrozen<T>(name: string, callback: () => Promise<T>): Promise<T> {
+    if (this.stateOf(name) !== 'running' || !canPause()) return callback();
+    this.#freeze(name);
+    try {
+      return await callback();
+    } finally {
+      if (![undefined, 'paused'].includes(this.stateOf(name))) this.#worker(name).process.kill('SIGCONT');
+    }
   }
 
   /** Does nothing unless the instance is paused. */
@@ -180,6 +188,14 @@ export class Cluster {
 
   async stopAll(): Promise<void> {
     await Promise.all([...this.#workers.keys()].map((name) => this.stop(name)));
+  }
+
+  /** Freezes an instance between its writes. During one it would keep the SQLite file locked, and block the others. */
+  #freeze(name: string): void {
+    withWriteLocks(this.sqliteFiles, () => {
+      this.#worker(name).process.kill('SIGSTOP');
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SIGNAL_DELIVERY_MS);
+    });
   }
 
   #sendSchedule(worker: Worker): void {

@@ -90,6 +90,8 @@ export type DemoEvent =
     }
   /** The current values in the database, such as the stock or the number of shipments. */
   | { readonly type: 'data'; readonly now: Readonly<Record<string, number>> }
+  /** The instances that are doing the locked work. One that is not the holder has lost its lock. */
+  | { readonly type: 'working'; readonly instances: readonly string[] }
   /** A change of a lock's holder, token or queue. Locks are polled, so short holds may be missed. */
   | {
       readonly type: 'lock';
@@ -121,12 +123,18 @@ export interface Demo {
    * @throws Error when a run is in progress, or the scenario or strategy does not exist
    */
   run(scenario: ScenarioName, protection: string, signal?: AbortSignal): Promise<RunResult>;
-  /** Kills an instance (SIGKILL). The next run replaces it, or {@link start} does so immediately. */
+  /**
+   * Kills an instance (SIGKILL), unless it has exited. The next run replaces it, or {@link start} does so immediately.
+   * If it was just reported as a holder, this waits up to 2 s for it to hold the lock again. A step says whether it did.
+   */
   kill(instance: string): Promise<void>;
   /** Stops an instance gracefully (SIGTERM). */
   stop(instance: string): Promise<void>;
-  /** Freezes an instance (SIGSTOP), as a long garbage collection or a suspended machine would. */
-  pause(instance: string): void;
+  /**
+   * Freezes an instance (SIGSTOP), as a long garbage collection or a suspended machine would. It waits for a holder like
+   * {@link kill}. During a run, the instance resumes after 10 s.
+   */
+  pause(instance: string): Promise<void>;
   /** Resumes a paused instance (SIGCONT). */
   resume(instance: string): void;
   /** Starts one more instance. */
@@ -146,4 +154,6 @@ export interface DemoSettings {
   readonly url?: string;
   /** Fewer buyers and shorter waits, for tests. @default false */
   readonly quick?: boolean;
+  /** Whether a run lingers where a person would otherwise miss something. @default false */
+  readonly paced?: boolean;
 }

@@ -40,7 +40,7 @@ export async function openDemo(settings: DemoSettings = {}): Promise<Demo> {
 
 /** @param onEnd registers a clean-up; clean-ups run in reverse order */
 async function openParts(
-  { store = 'sqlite', url, quick = false }: DemoSettings,
+  { store = 'sqlite', url, quick = false, paced = false }: DemoSettings,
   onEnd: (work: () => unknown) => void,
 ): Promise<Parts> {
   const folder = await mkdtemp(join(tmpdir(), 'lock-demo-'));
@@ -75,5 +75,5 @@ async function openParts(
   const cluster = new Cluster(env, sqliteFiles, report);
   onEnd(() => cluster.stopAll());
   const hasJobProgress = keepsJobProgress(locks);
-  return { db, locks: observer.get(LockService), hasJobProgress, partner, cluster, quick, listeners, report };
+  return { db, locks: observer.get(LockService), hasJobProgress, partner, cluster, quick, paced, listeners, report };
 }

@@ -1,6 +1,6 @@
 import type { Kysely } from 'kysely';
 import type { LockService } from 'nestjs-distributed-lock';
-import type { FinalReply } from './client.js';
+import type { FinalReply, RequestOptions } from './client.js';
 import type { Cluster } from './cluster.js';
 import type { Protection, Scenario } from './demo-contract.js';
 import type { Partner } from './partner.js';
@@ -33,16 +33,18 @@ export interface Run {
   readonly locks: LockService;
   readonly partner: Partner;
   readonly quick: boolean;
+  readonly paced: boolean;
   readonly signal: AbortSignal;
   /** Reports what the scenario has done or observed. The harness itself reports what happens to the instances. */
   step(text: string): void;
   /** Reports changes to these locks and values during the run. */
   watch(subject: Watched): void;
-  /** @param acceptTimeout how long to wait for an instance to accept the request before retrying, in milliseconds */
-  post(path: string, body: object, acceptTimeout?: number): Promise<FinalReply>;
+  post(path: string, body: object, options?: Omit<RequestOptions, 'signal'>): Promise<FinalReply>;
 }
 
 export interface Watched {
   readonly locks: readonly string[];
   readonly data: () => Promise<Readonly<Record<string, number>>>;
+  /** Returns the instances that are doing the locked work, if the scenario knows them. */
+  readonly working?: () => readonly string[];
 }

@@ -8,6 +8,7 @@ import { Narrator } from './narrator.js';
 import type { Partner } from './partner.js';
 import type { Outcome, Play, Run } from './play.js';
 import { Reporter } from './reporter.js';
+import { Visitor } from './visitor.js';
 import { clusterCron } from '../scenarios/cluster-cron.js';
 import { flashSale } from '../scenarios/flash-sale.js';
 import { paymentCallback } from '../scenarios/payment-callback.js';
@@ -18,7 +19,7 @@ const INSTANCES = 3;
 const RUN_TIMEOUT_MS = 180_000;
 
 /** The components of an open demo. */
-export interface Parts extends Pick<Run, 'db' | 'quick'> {
+export interface Parts extends Pick<Run, 'db' | 'quick' | 'paced'> {
   readonly locks: LockService;
   /** Whether the store accepts a job with `catchUp` or `retries`. */
   readonly hasJobProgress: boolean;
@@ -32,12 +33,15 @@ export interface Parts extends Pick<Run, 'db' | 'quick'> {
 export class PlayedDemo implements Demo {
   readonly #plays: readonly Play[];
   readonly #closed = new AbortController();
+  readonly #visitor: Visitor;
   #running: Promise<RunResult> | undefined;
 
   constructor(
     private readonly parts: Parts,
     private readonly end: () => Promise<void>,
   ) {
+    this.#visitor = new Visitor({ ...parts, step: (text) => parts.report({ type: 'step', text }) });
+    this.listen((event) => this.#visitor.onEvent(event));
     const { fencing } = parts.locks.guarantees();
     this.#plays = [flashSale, paymentCallback, clusterCron, transfer, settlement].map((play) => ({
       ...play,
@@ -75,6 +79,7 @@ export class PlayedDemo implements Demo {
     const protection = play?.protections.find((each) => each.name === name);
     if (!play || !protection) throw new Error(`There is no scenario "${scenario}" with a strategy "${name}".`);
     if (protection.unavailable !== undefined) throw new Error(`${scenario}, ${name}: ${protection.unavailable}.`);
+    signal?.throwIfAborted();
     if (this.#running) throw new Error('A run is in progress. Wait for it, or abort it with its signal.');
     try {
       return await (this.#running = this.#run(play, protection, signal));
@@ -93,9 +98,11 @@ export class PlayedDemo implements Demo {
       await this.#fillCluster();
       const start = performance.now();
       const { figures, faults, problems: others = [] } = await this.#play(play, name, narrator, signal);
-      const cause = narrator.hasPausedHolderLost ? ': a paused holder lost its lock (see Settlement)' : '';
+      const { deeds } = this.#visitor;
+      const after = deeds.size > 0 ? `, after ${[...deeds].join(' and ')}` : '';
+      const cause = narrator.hasPausedHolderLost ? ': a paused holder lost its lock (see Settlement)' : after;
       const surprise =
-        faults > 0 ? `a fault occurred despite the protection${cause}` : 'the expected fault did not occur';
+        faults > 0 ? `a fault occurred despite the protection${cause}` : `the expected fault did not occur${after}`;
       const problems = faults > 0 === faultExpected ? others : [...others, surprise];
       const seconds = Number(((performance.now() - start) / 1_000).toFixed(2));
       const result = {
@@ -110,6 +117,7 @@ export class PlayedDemo implements Demo {
       report({ type: 'finished', result });
       return result;
     } finally {
+      await this.#visitor.end();
       stopNarrating();
       cluster.onAcquired = undefined;
     }
@@ -136,9 +144,12 @@ export class PlayedDemo implements Demo {
         // A response can still arrive after the run has ended.
         if (!signal.aborted) report({ type: 'step', text });
       },
-      watch: (watched) => reporter.watch(watched),
-      post: (path, body, acceptTimeout) => {
-        const answer = reporter.count(post(`${cluster.url}/${path}`, body, { acceptTimeout, signal }));
+      watch: (watched) => {
+        reporter.watch(watched);
+        this.#visitor.watch(watched.locks);
+      },
+      post: (path, body, options) => {
+        const answer = reporter.count(post(`${cluster.url}/${path}`, body, { ...options, signal }));
         // An aborted run does not await its pending requests.
         answer.catch(() => undefined);
         return answer;
@@ -155,7 +166,7 @@ export class PlayedDemo implements Demo {
       // Cancel whatever is still running after an error.
       end.abort();
       this.parts.partner.reset();
-      await reporter.end();
+      await Promise.all([reporter.end(), this.#visitor.end()]);
     }
   }
 
@@ -169,15 +180,15 @@ export class PlayedDemo implements Demo {
   }
 
   kill(instance: string): Promise<void> {
-    return this.parts.cluster.kill(instance);
+    return this.#visitor.act('kill', instance);
   }
 
   stop(instance: string): Promise<void> {
     return this.parts.cluster.stop(instance);
   }
 
-  pause(instance: string): void {
-    this.parts.cluster.pause(instance);
+  pause(instance: string): Promise<void> {
+    return this.#visitor.act('pause', instance);
   }
 
   resume(instance: string): void {

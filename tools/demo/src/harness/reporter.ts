@@ -57,7 +57,7 @@ export class Reporter {
   }
 
   async #poll(): Promise<void> {
-    const { locks = [], data } = this.#watched ?? {};
+    const { locks = [], data, working } = this.#watched ?? {};
     this.#reportIfChanged('requests', {
       type: 'requests',
       sent: this.#sent,
@@ -65,7 +65,11 @@ export class Reporter {
       answeredBy: { ...this.#answeredBy },
     });
     if (data) this.#reportIfChanged('data', { type: 'data', now: await data() });
+    const before = working?.() ?? [];
     await Promise.all(locks.map((key) => this.#pollLock(key)));
+    if (working === undefined) return;
+    // One that has begun since may hold a lock that the store has shown as free.
+    this.#reportIfChanged('working', { type: 'working', instances: working().filter((name) => before.includes(name)) });
   }
 
   async #pollLock(key: string): Promise<void> {

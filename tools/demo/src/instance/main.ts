@@ -8,6 +8,7 @@ import { AppModule } from '../../../../sample-app/src/app.module.js';
 import { BillingService } from '../../../../sample-app/src/cluster-cron/billing.service.js';
 import { InvoiceRepository } from '../../../../sample-app/src/cluster-cron/invoice.repository.js';
 import { JobRunRepository } from '../../../../sample-app/src/cluster-cron/job-run.repository.js';
+import { PaymentService } from '../../../../sample-app/src/flash-sale/payment.service.js';
 import { LockConfigService } from '../../../../sample-app/src/locks/lock-config.service.js';
 import { AddressService } from '../../../../sample-app/src/payment-callback/address.service.js';
 import { SignatureGuard } from '../../../../sample-app/src/payment-callback/signature.guard.js';
@@ -29,6 +30,13 @@ async function callPartner(subject: string): Promise<void> {
   await fetch(`${PARTNER_URL}/${encodeURIComponent(subject)}`, { method: 'POST', headers: { 'user-agent': INSTANCE } });
 }
 
+class ReportingPaymentService extends PaymentService {
+  override charge(purchaseId: string): Promise<void> {
+    tellHarness({ type: 'payment' });
+    return super.charge(purchaseId);
+  }
+}
+
 const builder = Test.createTestingModule({ imports: [AppModule, FlawedModule] })
   .setLogger(new ConsoleLogger({ logLevels: ['error', 'warn'] }))
   .overrideProvider(LockConfigService)
@@ -37,6 +45,8 @@ const builder = Test.createTestingModule({ imports: [AppModule, FlawedModule] })
   .useValue({ prepareVoucher: callPartner } satisfies PartnerService)
   .overrideProvider(AddressService)
   .useValue({ check: callPartner } satisfies AddressService)
+  .overrideProvider(PaymentService)
+  .useClass(ReportingPaymentService)
   .overrideProvider(JobRunRepository)
   .useClass(TickReportingRepository)
   .overrideProvider(InvoiceRepository)

@@ -76,7 +76,7 @@ export class Stage {
     this.#store = store;
     this.#opened = this.#during(`Opening ${store} …`, async () => {
       await this.#closeDemo();
-      const demo = await openDemo({ store, url: await start(), quick: this.settings.quick });
+      const demo = await openDemo({ store, url: await start(), quick: this.settings.quick, paced: true });
       demo.listen((event) => this.#seen(event));
       try {
         await Promise.all(Array.from({ length: INSTANCES }, () => demo.start()));
@@ -160,13 +160,14 @@ export class Stage {
 
   #show(event: DemoEvent): void {
     // Only the current run is replayed. Instance events are omitted, because the state already lists the instances.
-    if (event.type === 'started') this.#past = [];
-    if (event.type !== 'instance') this.#past.push(event);
-    if (event.type === 'finished') {
-      const { scenario, protection } = event.result;
-      const others = this.#results.filter((each) => each.scenario !== scenario || each.protection !== protection);
-      this.#results = [...others, event.result];
+    if (event.type === 'started') {
+      this.#past = [];
+      // The earlier verdict must not pass for that of a run that is stopped.
+      const { scenario, protection } = event;
+      this.#results = this.#results.filter((each) => each.scenario !== scenario || each.protection !== protection);
     }
+    if (event.type !== 'instance') this.#past.push(event);
+    if (event.type === 'finished') this.#results.push(event.result);
     this.#liveEvents.next(event);
   }
 }

@@ -1,9 +1,10 @@
 import { sql } from 'kysely';
 import { randomUUID } from 'node:crypto';
-import { setTimeout } from 'node:timers/promises';
+import { setImmediate, setTimeout } from 'node:timers/promises';
 import { ACCEPT_TIMEOUT_MS, RESPONSE_TIMEOUT_MS, type FinalReply } from '../harness/client.js';
 import { settings } from '../instance/lock-options.js';
 import type { Play, Run } from '../harness/play.js';
+import { hitHolder, holdersOf } from '../harness/visitor.js';
 
 const BUCKETS = 10;
 const HOLDER_TIMEOUT_MS = 5_000;
@@ -34,6 +35,7 @@ export const flashSale: Play = {
     { name: 'sold', title: 'sold' },
     { name: 'refused', title: 'rejected' },
     { name: 'gaveUp', title: 'timed out', rare: true },
+    { name: 'payments', title: 'extra payments', rare: true },
     { name: 'rate', title: 'throughput', unit: '/s' },
     { name: 'p99', title: 'p99', unit: 'ms' },
   ],
@@ -54,6 +56,7 @@ export const flashSale: Play = {
       },
     });
     run.step(`${buyers} buyers for ${stock} items`);
+    const paymentsBefore = run.cluster.payments;
     const start = performance.now();
     const [answers, killed] = await Promise.all([
       buy(run, item, strategy, buyers),
@@ -62,6 +65,8 @@ export const flashSale: Play = {
     ]);
     const seconds = (performance.now() - start) / 1_000;
 
+    // The report of the last payment may be read later in this turn of the event loop.
+    await setImmediate();
     const { sold } = await stateOf(run, item);
     const times = answers.map(({ time }) => time);
     const answered = (wanted: number): number => answers.filter(({ status }) => status === wanted).length;
@@ -73,6 +78,7 @@ export const flashSale: Play = {
         sold,
         refused: answered(409),
         gaveUp: answered(423),
+        payments: run.cluster.payments - paymentsBefore - sold,
         rate: Math.round(buyers / seconds),
         p99: Math.round(quantile(times, 0.99)),
       },
@@ -118,27 +124,14 @@ async function stateOf({ db }: Run, item: string): Promise<{ stock: number; sold
 async function killHolder(run: Run, key: string): Promise<boolean> {
   const end = performance.now() + HOLDER_TIMEOUT_MS;
   while (performance.now() < end) {
-    const holder = await holderOf(run, key);
-    if (holder !== undefined) {
-      // The lock changes holders within milliseconds, so pause the holder and check again before killing it.
-      run.cluster.pause(holder);
-      if ((await holderOf(run, key)) === holder) {
-        run.step(`${holder} holds the lock`);
-        await run.cluster.kill(holder);
-        await run.cluster.start();
-        return true;
-      }
-      run.cluster.resume(holder);
+    const [holder] = await holdersOf(run, [key]);
+    if (holder !== undefined && (await hitHolder(run, 'kill', holder, [key]))) {
+      await run.cluster.start();
+      return true;
     }
     await setTimeout(5, undefined, { signal: run.signal });
   }
   return false;
-}
-
-async function holderOf({ locks, cluster }: Run, key: string): Promise<string | undefined> {
-  // An instance that was paused during a write may block the store.
-  const found = await locks.inspect(key).catch(() => undefined);
-  return cluster.instances.find(({ name }) => name === found?.holder)?.name;
 }
 
 /** Returns the nearest-rank quantile: `quantile(times, 0.99)` is the 99th percentile. */

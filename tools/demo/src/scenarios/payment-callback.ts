@@ -30,9 +30,10 @@ export const paymentCallback: Play = {
     { name: 'all-layers', title: 'all three layers', faultExpected: false },
   ],
   fault: 'faults',
-  settings: `${settings(`an address check takes ${ADDRESS_CHECK_MS} ms`)} A fault is a shipment too many, or a check too many in the burst, because the shop pays for each.`,
+  settings: `${settings(`an address check takes ${ADDRESS_CHECK_MS} ms`)} A fault is a shipment too many, or a second check in the burst or for one delivery, because the shop pays for each.`,
   figures: [
     { name: 'checks', title: 'extra checks in burst' },
+    { name: 'later', title: 'extra checks later', rare: true },
     { name: 'burst', title: 'burst duplicates' },
     { name: 'cancelled', title: 'cancelled but shipped' },
     { name: 'manual', title: 'manual duplicates' },
@@ -53,14 +54,13 @@ export const paymentCallback: Play = {
     const ids = [randomUUID(), randomUUID()];
     const outcomes = await Promise.all(Array.from({ length: BURST }, (_, index) => first.notify(ids[index % 2])));
     const shipped = await first.shipments();
-    // The check of an instance that was killed has to be repeated, with any protection.
-    const checks = Math.max(0, first.checkers.filter((name) => !run.cluster.exitTimes.has(name)).length - 1);
     run.step(`Order 1: address checks: ${first.checkers.length}, shipments: ${shipped}`);
 
     const notices = [randomUUID(), randomUUID()];
     const deliver = async (): Promise<string> =>
       `"${await second.notify(notices[0])}" and "${await second.notify(notices[1])}"`;
     run.step(`Order 2: the outcomes of its two notices are ${await deliver()}`);
+    const wasShipped = (await second.shipments()) > 0;
     await second.cancel();
     run.step('Order 2: the customer has cancelled, and the shipment is deleted');
     run.step(`Order 2: the outcomes of their redeliveries are ${await deliver()}`);
@@ -72,12 +72,13 @@ export const paymentCallback: Play = {
     run.step(`Order 3: the outcome of its notice is "${await third.notify()}"`);
 
     const figures = {
-      checks,
+      checks: Math.max(0, first.checkers.length - 1),
+      later: second.repeatedChecks + third.repeatedChecks,
       burst: shipped - 1,
       cancelled: await second.shipments(),
       manual: (await third.shipments()) - 1,
     };
-    const isComplete = figures.burst >= 0 && figures.manual >= 0 && !outcomes.includes(undefined);
+    const isComplete = wasShipped && figures.burst >= 0 && figures.manual >= 0 && !outcomes.includes(undefined);
     return {
       figures,
       faults: Object.values(figures).reduce((sum, count) => sum + Math.max(0, count), 0),
@@ -91,6 +92,8 @@ class Order {
   readonly id = `order-${randomUUID().slice(0, 8)}`;
   /** The instance behind each request that the address service has received for it. */
   readonly checkers: string[] = [];
+  /** The checks beyond the first of each notice, if the notices come one at a time. */
+  repeatedChecks = 0;
   /** The address service responds when this has finished. */
   duringCheck = (_instance: string): Promise<void> => setTimeout(ADDRESS_CHECK_MS);
 
@@ -109,7 +112,9 @@ class Order {
 
   /** Delivers a notice. Returns `undefined` if the request has failed. */
   async notify(id: string = randomUUID()): Promise<Found | undefined> {
+    const checksBefore = this.checkers.length;
     const { body } = await this.run.post(`payment-callback/${this.route}`, { id, orderId: this.id });
+    this.repeatedChecks += Math.max(0, this.checkers.length - checksBefore - 1);
     return (JSON.parse(body) as { outcome?: Found }).outcome;
   }
 

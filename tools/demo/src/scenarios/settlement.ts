@@ -1,10 +1,11 @@
 import { sql } from 'kysely';
 import { randomUUID } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
-import type { FinalReply } from '../harness/client.js';
+import type { FinalReply, Reply } from '../harness/client.js';
 import type { PartnerCall } from '../harness/partner.js';
 import { LOCK_TTL_MS, settings } from '../instance/lock-options.js';
 import type { Outcome, Play, Run } from '../harness/play.js';
+import { waitFor } from '../harness/wait-for.js';
 import { maxConcurrency } from './concurrency.js';
 
 const SETTLEMENTS: Readonly<Record<string, Settlement>> = {
@@ -30,6 +31,7 @@ export const settlement: Play = {
   settings: settings('ttl 1 s without renewal'),
   figures: [
     { name: 'atOnce', title: 'concurrent holders' },
+    { name: 'calls', title: 'extra partner calls' },
     { name: 'vouchers', title: 'vouchers' },
     { name: 'refused', title: 'rejected writes' },
   ],
@@ -43,6 +45,8 @@ export const settlement: Play = {
 const OVERLAP_TIMEOUT_MS = 20_000;
 /** A short timeout, because the request may have gone to the paused instance. */
 const ACCEPT_TIMEOUT_MS = 1_000;
+/** How long a paced run shows both holders. */
+const OVERLAP_SHOWN_MS = 2_500;
 
 interface Settlement {
   readonly route: string;
@@ -56,31 +60,33 @@ interface Settlement {
 async function settleTwice(run: Run, { route, overlaps, pause = false }: Settlement): Promise<Outcome> {
   const account = `account-${randomUUID().slice(0, 8)}`;
   await sql`INSERT INTO account (id, points) VALUES (${account}, 100)`.execute(run.db);
-  run.watch({
-    locks: [`account:${account}`],
-    data: async () => ({ vouchers: await vouchersOf(run, account) }),
-  });
   // A holder is at work from its call of the partner until its response.
   const holders: { instance: string; started: number; ended: number | null }[] = [];
+  const working = (): string[] =>
+    holders
+      .filter(({ instance, ended }) => ended === null && !run.cluster.exitTimes.has(instance))
+      .map(({ instance }) => instance);
+  run.watch({
+    locks: [`account:${account}`],
+    data: async () => ({ 'holders at work': working().length, vouchers: await vouchersOf(run, account) }),
+    working,
+  });
   run.partner.onCall(account, ({ instance }) => {
     holders.push({ instance, started: Date.now(), ended: null });
     run.step(`${instance} has read the points, and waits for the partner`);
   });
-  const settle = async (acceptTimeout?: number): Promise<FinalReply> => {
-    const reply = await run.post(`points/${route}/${account}`, {}, acceptTimeout);
+  const onReply = (reply: Reply): void => {
     const holder = holders.find(({ instance, ended }) => instance === reply.instance && ended === null);
     if (holder) holder.ended = Date.now();
     run.step(`${reply.instance} ${endOf(reply, holder !== undefined)}`);
-    return reply;
   };
+  const settle = (acceptTimeout?: number): Promise<FinalReply> =>
+    run.post(`points/${route}/${account}`, {}, { acceptTimeout, onReply });
 
   const first = settle();
-  // An aborted run does not await it.
-  first.catch(() => undefined);
   const call = await run.partner.nextCall(account, run.signal);
   if (pause) run.cluster.pause(call.instance);
   const second = settle(pause ? ACCEPT_TIMEOUT_MS : undefined);
-  second.catch(() => undefined);
   const other = await secondCall(
     run,
     account,
@@ -89,11 +95,15 @@ async function settleTwice(run: Run, { route, overlaps, pause = false }: Settlem
   );
   // The request of a killed instance is retried, and calls the partner again.
   run.partner.onCall(account, (further) => further.answer());
+  if (working().length > 1) {
+    run.step(`Two holders are at work: ${working().join(' and ')}`);
+    if (run.paced) await setTimeout(OVERLAP_SHOWN_MS, undefined, { signal: run.signal });
+  }
   call.answer();
   if (pause) {
     // The stale holder writes between its successor's read and write, where only the token stored at the read stops it.
     run.cluster.resume(call.instance);
-    if (!run.cluster.exitTimes.has(call.instance)) await first;
+    await waitFor(run, () => holders[0]!.ended !== null || run.cluster.exitTimes.has(call.instance));
   }
   other?.answer();
   const answers = await Promise.all([first, second]);
@@ -101,7 +111,12 @@ async function settleTwice(run: Run, { route, overlaps, pause = false }: Settlem
   const vouchers = await vouchersOf(run, account);
   const atOnce = maxConcurrency(holders, run.cluster);
   return {
-    figures: { atOnce, vouchers, refused: answers.filter(({ status }) => status === 409).length },
+    figures: {
+      atOnce,
+      calls: holders.length - 1,
+      vouchers,
+      refused: answers.filter(({ status }) => status === 409).length,
+    },
     faults: Math.max(0, vouchers - 1),
     problems: [
       ...(vouchers === 0 ? ['no voucher was issued'] : []),
@@ -111,7 +126,7 @@ async function settleTwice(run: Run, { route, overlaps, pause = false }: Settlem
 }
 
 /** Describes the end of a settlement by its response. */
-function endOf({ status }: FinalReply, hasCalledPartner: boolean): string {
+function endOf({ status }: Reply, hasCalledPartner: boolean): string {
   if (status === 409) return 'has written late, and the database has rejected the write';
   if (status !== 201) return `has failed with status ${status}`;
   return hasCalledPartner ? 'has issued a voucher' : 'has found no points left';

@@ -25,11 +25,12 @@ export const transfer: Play = {
     { name: 'together', title: 'both locks in one call', faultExpected: false },
   ],
   fault: 'faults',
-  settings: `${settings('nested locks wait 500 ms', `a connection to a killed instance is retried after ${ACCEPT_TIMEOUT_MS / 1_000} s`)} A fault is a transfer that times out, or a balance that is wrong.`,
+  settings: `${settings('nested locks wait 500 ms', `a connection to a killed instance is retried after ${ACCEPT_TIMEOUT_MS / 1_000} s`)} A fault is a transfer that does not complete, or a balance that is wrong.`,
   figures: [
     { name: 'transfers', title: 'transfers' },
     { name: 'done', title: 'completed' },
     { name: 'stuck', title: 'timed out' },
+    { name: 'lost', title: 'lost', rare: true },
     { name: 'wrong', title: 'balance error' },
     { name: 'rate', title: 'throughput', unit: '/s' },
   ],
@@ -42,42 +43,84 @@ async function transferBothWays(run: Run, route: string): Promise<Outcome> {
   const [there, back] = run.quick ? [30, 20] : [60, 40];
   const [ann, bob] = ['ann', 'bob'].map((name) => `${name}-${randomUUID().slice(0, 8)}`) as [string, string];
   for (const id of [ann, bob]) await sql`INSERT INTO account (id, points) VALUES (${id}, ${BALANCE})`.execute(run.db);
-  run.watch({ locks: [`account:${ann}`, `account:${bob}`], data: () => balances(run, ann, bob) });
+  run.watch({
+    locks: [`account:${ann}`, `account:${bob}`],
+    data: async () => {
+      const [ofAnn, ofBob] = await balances(run, ann, bob);
+      return {
+        Ann: ofAnn.points,
+        'Ann should have': ofAnn.expected,
+        Bob: ofBob.points,
+        'Bob should have': ofBob.expected,
+      };
+    },
+  });
 
-  run.step(`${there} transfers from Ann to Bob, ${back} from Bob to Ann`);
+  const gainOfAnn = back * POINTS.fromBob - there * POINTS.fromAnn;
+  run.step(
+    `Each has ${format(BALANCE)} points. Ann sends ${there} × ${POINTS.fromAnn}, and Bob ${back} × ${POINTS.fromBob}`,
+  );
+  run.step(
+    `If all complete, Ann ends with ${format(BALANCE + gainOfAnn)}, and Bob with ${format(BALANCE - gainOfAnn)}`,
+  );
   const start = performance.now();
   const answers = await Promise.all(
-    Array.from({ length: there + back }, (_, index) => {
+    Array.from({ length: there + back }, async (_, index) => {
       const [from, to, points] = index % 5 < 3 ? [ann, bob, POINTS.fromAnn] : [bob, ann, POINTS.fromBob];
-      return run.post(`points/${route}`, { id: randomUUID(), from, to, points });
+      const id = randomUUID();
+      return { id, ...(await run.post(`points/${route}`, { id, from, to, points })) };
     }),
   );
   const seconds = (performance.now() - start) / 1_000;
-  const stuck = answers.filter(({ status }) => status === 423).length;
 
-  const sent = await transfersFrom(run, ann);
-  const received = await transfersFrom(run, bob);
-  const now = await balances(run, ann, bob);
-  const gainOfAnn = received * POINTS.fromBob - sent * POINTS.fromAnn;
-  const errors = [now.Ann - (BALANCE + gainOfAnn), now.Bob - (BALANCE - gainOfAnn)];
-  const wrong = errors.reduce((sum, error) => sum + Math.abs(error), 0);
-  const done = sent + received;
-  const lost = answers.length - stuck - done;
+  // The database decides, because the retry of a transfer that a killed instance has completed can still time out.
+  const completed = await transfersFrom(run, ann, bob);
+  const open = answers.filter(({ id }) => !completed.has(id));
+  const stuck = open.filter(({ status }) => status === 423).length;
+  const done = completed.size;
+  const [ofAnn, ofBob] = await balances(run, ann, bob);
+  const describe = ({ points, expected }: Balance): string =>
+    `should have ${format(expected)} and has ${format(points)}`;
+  run.step(`After ${done} of ${answers.length} transfers, Ann ${describe(ofAnn)}. Bob ${describe(ofBob)}`);
+  const errors = [ofAnn, ofBob].map(({ points, expected }) => Math.abs(points - expected));
+  const wrong = errors.reduce((sum, error) => sum + error);
   return {
-    figures: { transfers: answers.length, done, stuck, wrong, rate: Math.round(done / seconds) },
-    faults: stuck + errors.filter((error) => error !== 0).length,
-    problems: lost === 0 ? [] : [`${lost} transfers were neither completed nor timed out`],
+    figures: {
+      transfers: answers.length,
+      done,
+      stuck,
+      lost: open.length - stuck,
+      wrong,
+      rate: Math.round(done / seconds),
+    },
+    faults: open.length + errors.filter((error) => error > 0).length,
   };
 }
 
-async function balances({ db }: Run, ann: string, bob: string): Promise<{ Ann: number; Bob: number }> {
-  const { rows } = await sql<{ id: string; points: number }>`SELECT id, points FROM account
-    WHERE id IN (${ann}, ${bob})`.execute(db);
-  const of = (account: string): number => rows.find(({ id }) => id === account)!.points;
-  return { Ann: of(ann), Bob: of(bob) };
+const format = (points: number): string => points.toLocaleString('en');
+
+interface Balance {
+  readonly points: number;
+  /** What the completed transfers add up to. */
+  readonly expected: number;
 }
 
-async function transfersFrom({ db }: Run, account: string): Promise<number> {
-  const { rows } = await sql`SELECT id FROM transfer WHERE from_account = ${account}`.execute(db);
-  return rows.length;
+/** Reads both balances and their transfers in one statement, so that they belong to the same moment. */
+async function balances({ db }: Run, ann: string, bob: string): Promise<[Balance, Balance]> {
+  const { rows } = await sql<{ id: string; points: number; gain: unknown }>`SELECT id, points,
+    (SELECT COALESCE(SUM(CASE WHEN to_account = account.id THEN transfer.points ELSE -transfer.points END), 0)
+      FROM transfer WHERE from_account IN (${ann}, ${bob})) AS gain
+    FROM account WHERE id IN (${ann}, ${bob})`.execute(db);
+  const of = (account: string): Balance => {
+    const { points, gain } = rows.find(({ id }) => id === account)!;
+    return { points, expected: BALANCE + Number(gain) };
+  };
+  return [of(ann), of(bob)];
+}
+
+async function transfersFrom({ db }: Run, ann: string, bob: string): Promise<Set<string>> {
+  const { rows } = await sql<{ id: string }>`SELECT id FROM transfer WHERE from_account IN (${ann}, ${bob})`.execute(
+    db,
+  );
+  return new Set(rows.map(({ id }) => id));
 }
