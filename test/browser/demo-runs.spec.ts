@@ -197,6 +197,70 @@ it('brings the instances into view when a run starts on a phone', async () => {
   expect(await isInView(page.locator('#instances'))).toBe(true);
 });
 
+it('keeps the narration on the screen of a phone, however many instances were killed', async () => {
+  await page.setViewportSize({ width: 375, height: 640 });
+  const states = ['killed', 'killed', 'killed', 'killed', 'killed', 'running', 'running', 'running'];
+  const events = [
+    { ...(await demo.state()), instances: [] },
+    { type: 'started', scenario: 'flash-sale', protection: 'lock' },
+    ...states.map((state, pid) => ({ type: 'instance', name: `instance-${pid + 10}`, pid, state })),
+    { type: 'requests', sent: 90, answered: 30, answeredBy: { 'instance-10': 10, 'instance-17': 20 } },
+    { type: 'data', now: { 'in stock': 0, sold: 30 } },
+    { type: 'lock', key: 'stock:item-01234567', holder: 'instance-10', fencingToken: '123456789', waiters: 2 },
+  ];
+  const body = `retry: 600000\n${events.map((event) => `data: ${JSON.stringify(event)}\n\n`).join('')}`;
+  await page.route('**/events', (route) => route.fulfill({ contentType: 'text/event-stream', body }));
+  await page.reload();
+  await page.getByText('still holds the lock').waitFor();
+  await page.evaluate("document.getElementById('instances').scrollIntoView()");
+  expect(await isInView(page.locator('#steps'))).toBe(true);
+});
+
+it('takes a double click on any button as one click', async () => {
+  /** Clicks again once the page has shown the effect of the first click. */
+  const clickTwice = async (button: Locator, effect: Locator): Promise<void> => {
+    await button.click();
+    await effect.waitFor();
+    await page.mouse.down({ clickCount: 2 });
+    await page.mouse.up({ clickCount: 2 });
+  };
+  await startShortRun();
+  await free(page);
+  const sent: string[] = [];
+  page.on('request', (request) => request.method() === 'POST' && sent.push(request.url().split('/').at(-1)!));
+  // On a phone, the next card moves under the pointer.
+  await page.setViewportSize({ width: 375, height: 640 });
+  const button = (name: string): Locator => page.getByRole('button', { name: new RegExp(`^${name}`) }).first();
+  await clickTwice(button('Pause'), page.locator('li.paused'));
+  await clickTwice(button('Resume'), page.locator('#instances:not(:has(.paused))'));
+  await clickTwice(button('Kill'), page.locator('li.killed'));
+  await page.setViewportSize({ width: 1100, height: 800 });
+  // Another tab may repeat the kill.
+  expect(await post(`instances/${await page.locator('li.killed strong').innerText()}/kill`)).toBe(201);
+  await openScenario(page, 'Cluster cron');
+  await page.locator('#all').dblclick();
+  await page.locator('#stop').dblclick();
+  await free(page);
+  expect(sent).toEqual(['pause', 'resume', 'kill', 'run', 'stop']);
+  expect(await problem().isVisible()).toBe(false);
+});
+
+it('shows no verdict for a run that was stopped, also after a reload', async () => {
+  const verdict = page.locator('#rows tr:nth-child(3) td[data-label=faults]');
+  await startShortRun();
+  await free(page);
+  expect(await verdict.innerText()).toBe('0 ✓');
+  await demo.freeze();
+  await startShortRun();
+  await page.locator('tr.running').waitFor();
+  await page.locator('#stop').click();
+  await free(page);
+  expect(await verdict.innerText()).toBe('');
+  await page.reload();
+  await free(page);
+  expect(await verdict.innerText()).toBe('');
+});
+
 it('shows why the instances have not started, also to a tab that opens later', async () => {
   const failing = await DemoPage.start('0', { NODE_OPTIONS: '--import ./test/support/workers/failing-instances.mjs' });
   try {

@@ -69,6 +69,31 @@ it.each([
   expect(await page.evaluate<number>(wider)).toBe(0);
 });
 
+it('Transfer: shows the balances that it expects beside those that it finds', async () => {
+  await openScenario(page, 'Transfer');
+  const balances = async (row: number): Promise<string[]> => {
+    await run(page.locator('#rows tr').nth(row));
+    return page.locator('#data dd').allInnerTexts();
+  };
+  expect(await balances(2)).toEqual(['11,970', '11,970', '8,030', '8,030']);
+  expect(await page.locator('#steps').innerText()).toContain('Ann should have 11,970 and has 11,970');
+  const [ann, bob] = demo.query<{ points: number }>('SELECT points FROM account ORDER BY rowid DESC LIMIT 2').reverse();
+  expect([ann!.points, bob!.points]).toEqual([11_970, 8_030]);
+  expect(await balances(0)).toEqual([expect.any(String), '11,970', expect.any(String), '8,030']);
+});
+
+it('Settlement: shows both holders for long enough to see them', async () => {
+  await openScenario(page, 'Settlement');
+  // The page times itself, because a test may be too slow to look in time.
+  await page.evaluate(`new MutationObserver(() => {
+    if (document.querySelector('li.stale') && document.querySelector('li.holds')) window.bothFrom ??= performance.now();
+    else if (window.bothFrom) window.bothUntil ??= performance.now();
+  }).observe(document.getElementById('instances'), { subtree: true, attributes: true })`);
+  expect(await run(page.locator('#rows tr').nth(3))).toMatchObject({ 'concurrent holders': '2' });
+  expect(await page.evaluate<number>('window.bothUntil - window.bothFrom')).toBeGreaterThan(1_000);
+  expect(await page.locator('#steps').innerText()).toMatch(/Two holders are at work: instance-\d+ and instance-\d+/);
+});
+
 it('Cluster cron: shows a fault, its fix, and results that match the database', async () => {
   await openScenario(page, 'Cluster cron');
   const unrelatedRuns = (): number => count("job_run WHERE job LIKE '%import'");

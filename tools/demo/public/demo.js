@@ -81,6 +81,9 @@ const ON = {
   },
   started(event) {
     running = event;
+    state.results = state.results.filter(
+      ({ scenario, protection }) => scenario !== event.scenario || protection !== event.protection,
+    );
     stage.started(event);
     if (event.scenario === chosen()) queueMicrotask(() => strategies.choose(event.protection));
     const { title, protections } = state.scenarios.find(({ name }) => name === event.scenario);
@@ -90,10 +93,7 @@ const ON = {
   finished({ result }) {
     running = undefined;
     stage.finished(result, state.scenarios.find(({ name }) => name === result.scenario).fault);
-    const others = state.results.filter(
-      (each) => each.scenario !== result.scenario || each.protection !== result.protection,
-    );
-    state.results = [...others, result];
+    state.results.push(result);
   },
 };
 
@@ -109,6 +109,14 @@ events.addEventListener('message', ({ data }) => {
 events.addEventListener('error', () => showProblem('The demo is not responding. Restart it with npm start.'));
 events.addEventListener('open', () => showProblem(''));
 
+// The first click changes the page, so the second would hit Resume, or the button that has moved under the pointer.
+document.addEventListener(
+  'click',
+  (event) => {
+    if (event.detail > 1 && event.target.closest('button')) event.stopPropagation();
+  },
+  { capture: true },
+);
 onStoreChosen(
   () => state.store,
   (name) => send('store', { name }),

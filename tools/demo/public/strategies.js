@@ -28,7 +28,7 @@ export class Strategies {
       update: (row, { name, unavailable }) => {
         const isThis = (run) => run?.scenario === scenario.name && run.protection === name;
         const runs = isThis(running);
-        const result = runs ? undefined : results.find(isThis);
+        const result = results.find(isThis);
         row.classList.toggle('running', runs);
         figures.forEach((figure, index) => {
           const cell = row.cells[index + 1];

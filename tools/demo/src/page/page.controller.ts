@@ -61,6 +61,8 @@ export class PageController {
     if (action !== 'kill' && action !== 'pause' && action !== 'resume') throw new NotFoundException();
     const { demo } = this.stage;
     const state = demo.instances.find((each) => each.name === name)?.state;
+    // A second click, or another tab, may have killed it.
+    if (action === 'kill' && (state === undefined || state === 'killed')) return;
     if (state !== 'running' && state !== 'paused') throw new ConflictException(`${name} is not running.`);
     if (action === 'pause' && !canPause()) throw new ConflictException('This system cannot pause a process.');
     await demo[action](name);
