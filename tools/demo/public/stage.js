@@ -103,7 +103,7 @@ export class Stage {
     write(
       byId('paused'),
       paused.length > 0
-        ? `Paused: ${paused.map(({ name }) => name).join(', ')}. Requests there wait. A pause ends after at most 10 s.`
+        ? `Paused: ${paused.map(({ name }) => name).join(', ')}. Requests there wait, for at most 10 s.`
         : '',
     );
     showAll(byId('instances'), instances, {

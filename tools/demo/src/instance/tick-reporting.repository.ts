@@ -5,6 +5,7 @@ import { LockService } from 'nestjs-distributed-lock';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
+import { setImmediate } from 'node:timers/promises';
 import { InvoiceRepository } from '../../../../sample-app/src/cluster-cron/invoice.repository.js';
 import { JobRunRepository } from '../../../../sample-app/src/cluster-cron/job-run.repository.js';
 import { Database } from '../../../../sample-app/src/database/database.js';
@@ -24,11 +25,16 @@ function report(type: TickReport['type']): void {
 export function reportTimers(registry: SchedulerRegistry, locks: LockService): void {
   for (const [name, job] of registry.getCronJobs()) {
     const fire = job.fireOnTick.bind(job);
-    job.fireOnTick = () =>
-      current.run({ job: name, tick: tickOf(Number(job.lastDate())) }, () => {
+    job.fireOnTick = async () => {
+      const tick = tickOf(Number(job.lastDate()));
+      // After a pause, the timer can fire before the message that has stopped the job is read.
+      await setImmediate();
+      if (schedule.job !== name) return;
+      await current.run({ job: name, tick }, () => {
         report('timer');
         return fire();
       });
+    };
   }
   locks.on('jobSkipped', ({ key, scheduledAt, reason }) => {
     tellHarness({ type: reason === 'overlap' ? 'overlap' : 'declined', job: key, tick: scheduledAt! });

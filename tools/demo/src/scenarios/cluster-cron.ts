@@ -53,6 +53,8 @@ export const clusterCron: Play = {
     const disrupt = DISRUPTIONS[protection];
     const job = new ObservedJob(run, JOBS[protection] ?? { name: 'report' });
     const { name, hasOutage, withoutOverlapping } = job.plan;
+    // The run of a strategy that was stopped must not pass for the holder.
+    if (withoutOverlapping) await waitFor(run, async () => (await run.locks.inspect(name)) === undefined);
     run.watch({
       locks: withoutOverlapping ? [name] : [],
       data: async () => ({ runs: (await job.runs()).length, ...(hasOutage && { invoices: await job.invoices() }) }),
@@ -154,6 +156,7 @@ async function ticksAroundOutage(run: Run, job: ObservedJob): Promise<void> {
 class ObservedJob {
   /** The live counter and the final table share it, so that they agree. */
   readonly period: Period = { from: Infinity, until: Infinity };
+  #scheduledAt = Infinity;
 
   constructor(
     private readonly run: Run,
@@ -163,9 +166,10 @@ class ObservedJob {
   /** Schedules the job, and waits for its first tick. */
   async start(): Promise<void> {
     const { cluster } = this.run;
-    const now = Date.now();
+    this.#scheduledAt = Date.now();
     cluster.schedule(this.plan.name);
-    const isFirst = ({ type, job, tick }: TickReport) => type === 'timer' && job === this.plan.name && tick > now;
+    const isFirst = ({ type, job, tick }: TickReport) =>
+      type === 'timer' && job === this.plan.name && tick > this.#scheduledAt;
     this.period.from = (await waitFor(this.run, () => cluster.tickReports.find(isFirst))).tick;
   }
 
@@ -184,6 +188,7 @@ class ObservedJob {
       return states.every((state) => state === undefined) || Date.now() > deadline;
     });
 
+    if (plan.retries) await this.#includeDisturbedCatchUp();
     const runs = await this.runs();
     // In an outage, an instance that is up may not have the job yet.
     const uptimes = plan.hasOutage ? [] : cluster.uptimes;
@@ -217,6 +222,14 @@ class ObservedJob {
   async invoices(): Promise<number> {
     const { rows } = await sql<{ tick: unknown }>`SELECT period_end AS tick FROM invoice`.execute(this.run.db);
     return rows.filter(({ tick }) => this.#includes(Number(tick))).length;
+  }
+
+  /** A durable job first catches up on the time before its strategy. That counts only from a repeated run on. */
+  async #includeDisturbedCatchUp(): Promise<void> {
+    const { rows } = await sql<{ tick: number }>`SELECT tick FROM job_run
+      WHERE job = ${this.plan.name} AND started >= ${this.#scheduledAt}
+      GROUP BY tick HAVING COUNT(*) > 1`.execute(this.run.db);
+    this.period.from = Math.min(this.period.from, ...rows.map(({ tick }) => tick));
   }
 
   /** Returns the instances that have not completed a run, or have not yet decided about a tick. */

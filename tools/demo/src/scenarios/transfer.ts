@@ -49,9 +49,9 @@ async function transferBothWays(run: Run, route: string): Promise<Outcome> {
       const [ofAnn, ofBob] = await balances(run, ann, bob);
       return {
         Ann: ofAnn.points,
-        'Ann should have': ofAnn.expected,
+        'Ann, expected': ofAnn.expected,
         Bob: ofBob.points,
-        'Bob should have': ofBob.expected,
+        'Bob, expected': ofBob.expected,
       };
     },
   });
