@@ -5,7 +5,6 @@ import { LockService } from 'nestjs-distributed-lock';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { setImmediate } from 'node:timers/promises';
 import { InvoiceRepository } from '../../../../sample-app/src/cluster-cron/invoice.repository.js';
 import { JobRunRepository } from '../../../../sample-app/src/cluster-cron/job-run.repository.js';
 import { Database } from '../../../../sample-app/src/database/database.js';
@@ -25,16 +24,11 @@ function report(type: TickReport['type']): void {
 export function reportTimers(registry: SchedulerRegistry, locks: LockService): void {
   for (const [name, job] of registry.getCronJobs()) {
     const fire = job.fireOnTick.bind(job);
-    job.fireOnTick = async () => {
-      const tick = tickOf(Number(job.lastDate()));
-      // After a pause, the timer can fire before the message that has stopped the job is read.
-      await setImmediate();
-      if (schedule.job !== name) return;
-      await current.run({ job: name, tick }, () => {
+    job.fireOnTick = () =>
+      current.run({ job: name, tick: tickOf(Number(job.lastDate())) }, () => {
         report('timer');
         return fire();
       });
-    };
   }
   locks.on('jobSkipped', ({ key, scheduledAt, reason }) => {
     tellHarness({ type: reason === 'overlap' ? 'overlap' : 'declined', job: key, tick: scheduledAt! });
@@ -64,7 +58,7 @@ export class TickReportingRepository extends JobRunRepository {
 
   override async record(job: string, work: () => Promise<unknown>): Promise<void> {
     const id = randomUUID();
-    const tick = this.locks.currentTick()?.scheduledAt ?? current.getStore()!.tick;
+    const tick = this.locks.currentTick()?.scheduledAt ?? current.getStore()?.tick ?? tickOf(Date.now());
     await sql`INSERT INTO job_run (id, job, instance, started, tick)
       VALUES (${id}, ${job}, ${process.env['INSTANCE']}, ${Date.now()}, ${tick})`.execute(this.database);
     await current.run({ job, tick }, async () => {

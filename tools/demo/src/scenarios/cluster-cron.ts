@@ -168,8 +168,9 @@ class ObservedJob {
     const { cluster } = this.run;
     this.#scheduledAt = Date.now();
     cluster.schedule(this.plan.name);
+    // That can be the current one: an instance that has just resumed fires the timer of the previous strategy.
     const isFirst = ({ type, job, tick }: TickReport) =>
-      type === 'timer' && job === this.plan.name && tick > this.#scheduledAt;
+      type === 'timer' && job === this.plan.name && tick >= tickOf(this.#scheduledAt);
     this.period.from = (await waitFor(this.run, () => cluster.tickReports.find(isFirst))).tick;
   }
 
