@@ -20,6 +20,7 @@ interface Plan {
 export interface Visit extends RunResult {
   readonly victim?: string;
   readonly lines: readonly string[];
+  readonly logs: readonly string[];
   /** The rows that the run has added. */
   readonly rows: {
     readonly purchase: readonly object[];
@@ -56,7 +57,11 @@ export function useVisitor(): (plan: Plan) => Promise<Visit> {
     child.send(plan);
     const [visit] = (await once(child, 'message')) as [Visit | { error: string }];
     if ('error' in visit) throw new Error(visit.error);
-    expect(visit).toMatchObject(TRUTH[visit.scenario](visit));
+    try {
+      expect(visit).toMatchObject(TRUTH[visit.scenario](visit));
+    } catch (cause) {
+      throw new Error(`The result is untrue: ${JSON.stringify(visit)}`, { cause });
+    }
     expect(Object.entries(visit.figures).filter(([, count]) => !(count >= 0))).toEqual([]);
     return visit;
   };

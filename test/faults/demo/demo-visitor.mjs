@@ -28,6 +28,7 @@ async function visit({ path, action, target = 'holder', subject = 0 }) {
   const rowsOf = (table) =>
     db.prepare(`SELECT ${table === 'account' ? 'id, points' : '*'} FROM ${table} WHERE rowid > ?`).all(before[table]);
   const lines = [];
+  const logs = [];
   const calls = new Map();
   let victim;
   let done;
@@ -51,6 +52,7 @@ async function visit({ path, action, target = 'holder', subject = 0 }) {
   let holder;
   const stop = demo.listen((event) => {
     if (event.type === 'step') lines.push(event.text);
+    if (event.type === 'log') logs.push(`${event.instance}: ${event.text}`);
     if (event.type === 'lock') holder = event.holder;
     if (showsHolder && holder) disturb(holder);
     else if (scenario === 'cluster-cron' && event.type !== 'started') {
@@ -66,7 +68,7 @@ async function visit({ path, action, target = 'holder', subject = 0 }) {
     for (const { name } of demo.instances) demo.resume(name);
     await setTimeout(300);
     const rows = Object.fromEntries(TABLES.map((table) => [table, rowsOf(table)]));
-    return { ...result, victim, lines, rows, calls: [...calls] };
+    return { ...result, victim, lines, logs, rows, calls: [...calls] };
   } finally {
     stop();
     onPartnerCall = undefined;
