@@ -66,7 +66,8 @@ async function visit({ path, action, target = 'holder', subject = 0 }) {
     await done;
     // Whatever a paused instance still had to write must be in the result.
     for (const { name } of demo.instances) demo.resume(name);
-    await setTimeout(300);
+    // The next run would count a tick of this second as its own.
+    await setTimeout(1_300 - (Date.now() % 1_000));
     const rows = Object.fromEntries(TABLES.map((table) => [table, rowsOf(table)]));
     return { ...result, victim, lines, logs, rows, calls: [...calls] };
   } finally {

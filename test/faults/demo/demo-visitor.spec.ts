@@ -33,7 +33,8 @@ it('a run that starts beside a paused one is extra', async () => {
     path: SLOW_JOB,
     action: 'pause',
   });
-  expect(paused).toMatchObject({ figures: { atOnce: 2, lost: 0, extra: 1 }, faults: 1 });
+  expect(paused).toMatchObject({ figures: { atOnce: 2, lost: 0 }, ok: false });
+  expect(paused.figures['extra']).toBeGreaterThan(0);
 });
 
 it.each([

@@ -125,14 +125,14 @@ export interface Demo {
   run(scenario: ScenarioName, protection: string, signal?: AbortSignal): Promise<RunResult>;
   /**
    * Kills an instance (SIGKILL), unless it has exited. The next run replaces it, or {@link start} does so immediately.
-   * If it was just reported as a holder, this waits up to 2 s for it to hold the lock again. A step says whether it did.
+   * If it was just reported as a holder, this waits up to 2 s for it to hold a lock again. A step says if it did.
    */
   kill(instance: string): Promise<void>;
   /** Stops an instance gracefully (SIGTERM). */
   stop(instance: string): Promise<void>;
   /**
-   * Freezes an instance (SIGSTOP), as a long garbage collection or a suspended machine would. It waits for a holder like
-   * {@link kill}. During a run, the instance resumes after 10 s.
+   * Freezes an instance (SIGSTOP), as a long garbage collection or a suspended machine would. It waits for a holder
+   * like {@link kill}. During a run, the instance resumes after 10 s.
    */
   pause(instance: string): Promise<void>;
   /** Resumes a paused instance (SIGCONT). */

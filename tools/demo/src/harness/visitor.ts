@@ -6,7 +6,7 @@ import type { Run } from './play.js';
  * The longest pause during a run. Neither a waiter nor a client gives up so soon, so a run always sees what the
  * instance does afterwards, such as a late write.
  */
-export const MAX_PAUSE_MS = 10_000;
+const MAX_PAUSE_MS = 10_000;
 /** A click means the holder if the page has shown the instance as one this recently. */
 const REACTION_MS = 1_500;
 /** How long such a click waits for the instance to hold the lock again. */

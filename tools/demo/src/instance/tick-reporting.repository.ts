@@ -20,7 +20,7 @@ function report(type: TickReport['type']): void {
   tellHarness({ type, ...current.getStore()! });
 }
 
-/** Tells the harness when a cron timer fires, which it does not learn from the library, and when that leads to no run. */
+/** Tells the harness when a cron timer fires, without asking the library under test, and when a tick is skipped. */
 export function reportTimers(registry: SchedulerRegistry, locks: LockService): void {
   for (const [name, job] of registry.getCronJobs()) {
     const fire = job.fireOnTick.bind(job);

@@ -25,10 +25,10 @@ export const flashSale: Play = {
     { name: 'update', title: 'one UPDATE, no lock', faultExpected: false },
   ],
   fault: 'oversold',
-  settings: settings(
+  settings: `${settings(
     'a payment takes 10 ms',
     `a buyer retries after ${RESPONSE_TIMEOUT_MS / 1_000} s without a response, or after ${ACCEPT_TIMEOUT_MS / 1_000} s if its connection went to a killed instance`,
-  ),
+  )} A payment is extra if its instance was killed or paused before it had finished the purchase.`,
   figures: [
     { name: 'buyers', title: 'buyers' },
     { name: 'stock', title: 'items' },
