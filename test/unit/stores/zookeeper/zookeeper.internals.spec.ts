@@ -15,7 +15,7 @@ const CHANGES: [member: string, change: (client: Client) => unknown][] = [
 it.each(CHANGES)('refuses a supplied client and its own if they have no %s', async (member, change) => {
   const client = createClient(connectionString);
   change(client);
-  const refusal = { code: 'LOCK_OPTIONS', message: expect.stringMatching(`has no ${member},.*1[.]1[.]3`) };
+  const refusal = { code: 'LOCK_OPTIONS', message: expect.stringMatching(`has no ${member},.*1[.]2[.]1`) };
   await expect(zookeeperStore({ client }).open()).rejects.toMatchObject(refusal);
 
   const names = { createClient: () => client };
