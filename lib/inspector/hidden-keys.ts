@@ -33,7 +33,7 @@ export class HiddenKeys {
     let found = await admin.inspect(backend, INSPECTOR_KEY);
     if (this.settings.showKeys || ['thread', 'process'].includes(backend.store.guarantees.reach)) return;
     if (found === undefined) {
-      const claim = { key: INSPECTOR_KEY, marks: {}, template: undefined, ttl: SECRET_TTL_MS };
+      const claim = { key: INSPECTOR_KEY, marks: {}, template: undefined, ttl: SECRET_TTL_MS, isSilent: true };
       // A store that refuses writes can still be viewed.
       await claims
         .claim(backend, { ...claim, isOverdue: () => true, isInterrupted: () => false })

@@ -18,6 +18,8 @@ export interface ClaimRequest {
   readonly isOverdue: () => boolean;
   /** Whether a shutdown has stopped waiting, so that the job would run after its providers are destroyed. */
   readonly isInterrupted: () => boolean;
+  /** Whether a failure emits no event, because it is not that of the application's work. */
+  readonly isSilent?: boolean;
 }
 
 export type ClaimResult =
@@ -37,7 +39,7 @@ export class Claims {
 
   async claim(
     backend: Backend,
-    { key, marks, template, ttl, isOverdue, isInterrupted }: ClaimRequest,
+    { key, marks, template, ttl, isOverdue, isInterrupted, isSilent }: ClaimRequest,
   ): Promise<ClaimResult> {
     const { clock, label, cleaner, events } = this.context;
     const startedAt = clock.now();
@@ -57,7 +59,8 @@ export class Claims {
         const retryable = isRetryable(cause);
         if (!retryable || isOverdue()) {
           if (!isShared) cleaner.abandon(backend, key, owner, ttl);
-          events.emit('unavailable', { key, template, store: backend.name, waited: clock.now() - startedAt, cause });
+          const waited = clock.now() - startedAt;
+          if (!isSilent) events.emit('unavailable', { key, template, store: backend.name, waited, cause });
           throw new LockUnavailableError(`Could not claim "${key}": ${backend.failure(cause)}`, {
             key,
             cause,

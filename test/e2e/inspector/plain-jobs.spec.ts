@@ -127,8 +127,11 @@ describe('the secret for hidden keys', () => {
     expect(log.mock.calls).toEqual([['[]']]);
   });
 
-  it('is not required of a store that refuses writes', async () => {
+  it('is not required of a store that refuses writes, nor reported as a failed call', async () => {
     const app = await start('a', [], { showKeys: false, stores: { default: fleet.storeWith({ acquire: fail }) } });
+    const onUnavailable = jest.fn();
+    app.get(LockService).on('unavailable', onUnavailable);
     expect((await stateOf(app)).locks).toMatchObject({ total: 0 });
+    expect(onUnavailable).not.toHaveBeenCalled();
   });
 });
