@@ -9,7 +9,7 @@ import { decodeLabel, encodeLabel, type Place } from './stored-format.js';
 export const CONTROL_PREFIX = `${CLAIM_PREFIX}<control>:`;
 const FAILURE_PREFIX = `${CLAIM_PREFIX}<failure>:`;
 /** The claim whose owner token is the secret with which the inspector hashes hidden keys. */
-export const INSPECTOR_KEY = `${CLAIM_PREFIX}<inspector>`;
+export const INSPECTOR_KEY = `${CLAIM_PREFIX}<inspector>:secret`;
 
 export const MAX_FAILURES = 50;
 const MAX_ERROR_LENGTH = 300;

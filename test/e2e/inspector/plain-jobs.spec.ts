@@ -119,7 +119,7 @@ describe('the secret for hidden keys', () => {
   it.each([true, false])('is stored only if it is needed, and is no job, with showKeys: %s', async (showKeys) => {
     const app = await start('a', [], { showKeys });
     const state = await stateOf(app);
-    const secret = await fleet.locks.options.store.inspect('<tick>:<inspector>');
+    const secret = await fleet.locks.options.store.inspect('<tick>:<inspector>:secret');
     expect(secret === undefined).toBe(showKeys);
     expect(JSON.stringify(state)).not.toContain(secret?.owner ?? '<inspector>');
     using log = jest.spyOn(console, 'log').mockImplementation(() => undefined);

@@ -85,7 +85,7 @@ function onStore(name: string, create: () => LockStore): void {
       const { id } = await page.select(key);
       expect((await (await startPage(create())).select(key)).id).toBe(id);
       if (name === 'memory') return;
-      expect(await store.forceRelease('<tick>:<inspector>')).toBe(true);
+      expect(await store.forceRelease('<tick>:<inspector>:secret')).toBe(true);
       expect((await (await startPage(create())).select(key)).id).not.toBe(id);
     });
 
