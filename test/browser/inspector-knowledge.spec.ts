@@ -70,7 +70,7 @@ it('tells a stuck job, a failing job and an unknown outcome from a success', asy
   expect(await textOf('stuck')).toEqual([
     'stuck (default)',
     'last tick T: claimed by shop-2, outcome not known on shop-1',
-    'runs now on shop-2, for D',
+    'a run on shop-2 has held the lock for D',
   ]);
   expect(await textOf('failing')).toEqual([
     'failing (default)',

@@ -85,7 +85,7 @@ describe.each([
     expect(await rowOf(page, 'report').innerText()).toMatch(/2 of 3 permits/);
     expect(await page.locator('#leaders').innerText()).toMatch(/price-feed\s+shop-1/);
     expect(await page.locator('#jobs').innerText()).toMatch(
-      /settlement\s+no tick since shop-1 started\s+runs now on shop-2/,
+      /settlement\s+no tick since shop-1 started\s+a run on shop-2 has held the lock/,
     );
     expect(await page.locator('#recent li').first().innerText()).toMatch(/account:<payer>\s+6 calls gave up/);
     expect(await barriersOf(page)).toEqual([]);
@@ -108,7 +108,7 @@ describe.each([
     };
     for (const options of [undefined, PHONE]) {
       const page = await browser.open(inspected.url, options);
-      expect(await linesOf(page, 'invoices', /^invoiceslast success(?!.*runs now).*no backlog/s)).toEqual([
+      expect(await linesOf(page, 'invoices', /^invoiceslast success(?!.*(runs now|a run on)).*no backlog/s)).toEqual([
         'invoices',
         'last success: tick T',
         'no backlog',

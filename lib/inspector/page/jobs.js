@@ -8,8 +8,8 @@ export function showJobs({ jobs, stores, instance }, onAction) {
     paused: status?.pausedAt && `paused since ${time(status.pausedAt)}`,
     ...(progress ? progressLines(progress) : lastTickLines(lastTick, instance)),
     next: nextTick !== null && !status?.pausedAt && `next tick ${time(nextTick)}`,
-    own: ownRuns && runText(instance, ownRuns),
-    running: running && !(ownRuns && running.holder === instance) && runText(running.holder, running),
+    own: ownRuns && ownRunsText(instance, ownRuns),
+    running: running && !(ownRuns && running.holder === instance) && lockText(running),
     failure: lastFailure && `last failure seen by ${instance}: ${time(lastFailure.time)}`,
     error: lastFailure?.error,
   });
@@ -45,11 +45,14 @@ function failureText({ scheduledAt, reason, attempts, instance, error, rerun }) 
   return [`tick ${time(scheduledAt)} ${reason}${runs}`, error, rerun && `rerun ${rerun}`].filter(Boolean).join('\n');
 }
 
-function runText(instance, { count: runs = 1, age }) {
-  const lasted = `for ${age === null ? 'an unknown time' : duration(age)}`;
-  return runs > 1
-    ? `${runs} runs now on ${instance}, the oldest ${lasted}`
-    : `runs now on ${nameOf(instance)}, ${lasted}`;
+function ownRunsText(instance, { count: runs, age }) {
+  const lasted = `for ${duration(age)}`;
+  return runs > 1 ? `${runs} runs now on ${instance}, the oldest ${lasted}` : `runs now on ${instance}, ${lasted}`;
+}
+
+/** The lock of a run outlasts a crash of its process, so only the lock is known. */
+function lockText({ holder, age }) {
+  return `a run on ${nameOf(holder)} has held the lock for ${age === null ? 'an unknown time' : duration(age)}`;
 }
 
 function lastTickLines(lastTick, here) {
