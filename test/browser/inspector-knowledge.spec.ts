@@ -129,6 +129,7 @@ it.each([
   [false, 'order:bob ', 'order:bob ', '"order:bob "'],
   [false, 'order:bob', 'order:bob ', 'order:bob'],
   [true, 'order:bob ', 'order:bob ', '"order:bob "'],
+  [true, 'a  b', '"a  b"', '"a \\u0020b"'],
 ])('with showKeys: %s, names the key %j that it has released as %j', async (showKeys, key, typed, shown) => {
   await start(showKeys);
   const lock = await locks.acquire(key, { ...LONG, store: 'second' });

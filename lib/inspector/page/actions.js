@@ -8,7 +8,7 @@ const PARTIAL_KEY =
 export function releaseOf(lock, store) {
   const { name, acquisitions } = lock;
   const isKeyShown = lock.shows === 'key' && !lock.isPartial;
-  const isKey = (typed) => name === typed.trim() || (name.startsWith('"') && JSON.parse(name) === typed);
+  const isKey = (typed) => [typed, unquoted(typed.trim())].includes(unquoted(name));
   const nothing = 'Nothing was released.';
   const uncertain = 'The lock may or may not have been released. It is safe to try again: no later holder is evicted.';
   return {
@@ -29,6 +29,14 @@ export function releaseOf(lock, store) {
       unsent: `${nothing} The store is not responding.`,
     },
   };
+}
+
+function unquoted(text) {
+  try {
+    return text.startsWith('"') ? JSON.parse(text) : text;
+  } catch {
+    return text;
+  }
 }
 
 function riskOf({ holders, age }, { notifiesHolders }) {
