@@ -87,6 +87,12 @@ export class ZookeeperCluster {
     }
   }
 
+  /** Whether all followers are in sync. Only the leader knows: one that it has dropped still reports its old mode. */
+  async isWhole(): Promise<boolean> {
+    const reports = await Promise.all(this.members.map((member) => member.ask('mntr').catch(() => '')));
+    return reports.some((report) => report.includes(`zk_synced_followers\t${SIZE - 1}\n`));
+  }
+
   async stop(): Promise<void> {
     await Promise.all(this.members.map((member) => member.stop()));
     await Promise.all(this.links.map(({ proxy }) => proxy.stop()));

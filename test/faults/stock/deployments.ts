@@ -27,6 +27,8 @@ export interface Deployment {
   readonly stores: readonly StoreConfig[];
   /** The servers that a client may talk to. The deployment keeps working while one of them is frozen. */
   readonly members: readonly Member[];
+  /** Whether all members have rejoined, so that another can be frozen. Default: they do so at once. */
+  readonly isWhole?: () => boolean | Promise<boolean>;
   /** Whether the server that fails has a key. Default: it has all. */
   serves?(key: string): Promise<boolean>;
   /** Kills or freezes the primary or leader for good. */
@@ -164,6 +166,7 @@ async function zookeeper(): Promise<Deployment> {
   return {
     stores: [{ kind: 'zookeeper', urls: servers.members.map(({ url }) => url) }],
     members: servers.members,
+    isWhole: () => servers.isWhole(),
     fail: async (fault) => cause(fault, await servers.leader()),
     stop: () => servers.stop(),
   };

@@ -14,8 +14,11 @@ import type { Deployment } from './deployments.js';
 const STARTS_PER_ROUND = 12;
 /** All instances share one event loop, which simultaneous starts would stall. */
 const START_INTERVAL_MS = 250;
-/** Enough keys to reach every primary of a cluster. */
-const PROBED_KEYS = 30;
+/**
+ * Enough keys to reach every primary of a Redis Cluster. Other stores get one key: starts do not wait for each other,
+ * so on a busy machine their requests would queue up at the servers until they time out.
+ */
+const CLUSTER_KEYS = 30;
 /** Longer than the slowest failover. */
 const FAILOVER_LIMIT_MS = 70_000;
 const RECORD_TTL_MS = 30_000;
@@ -34,6 +37,7 @@ export class Instance {
   private constructor(
     readonly locks: StandaloneLockService,
     private readonly records: RecordStore | undefined,
+    private readonly probedKeys: number,
   ) {}
 
   static async start(config: StoreConfig, startupTimeout = DEFAULT_STARTUP_TIMEOUT): Promise<Instance> {
@@ -45,7 +49,7 @@ export class Instance {
       shutdownTimeout: 0,
     });
     const records = await createRecords(config);
-    const instance = new Instance(locks, records);
+    const instance = new Instance(locks, records, config.kind === 'cluster' ? CLUSTER_KEYS : 1);
     try {
       const backends = records ? [new NamedStore('default', records, () => undefined)] : [];
       await openStores(backends, { timeout: startupTimeout }, systemClock);
@@ -63,7 +67,7 @@ export class Instance {
   /** Locks free keys and writes a record. */
   async work(): Promise<void> {
     const lock = () => this.locks.withLock(randomUUID(), { wait: 0 }, () => undefined);
-    await Promise.all([...Array.from({ length: PROBED_KEYS }, lock), this.writeRecord()]);
+    await Promise.all([...Array.from({ length: this.probedKeys }, lock), this.writeRecord()]);
   }
 
   async close(): Promise<void> {
@@ -73,7 +77,7 @@ export class Instance {
 
 /** Freezes each member in turn, and starts instances as soon as the deployment serves those that are running. */
 export async function startWithFrozenMembers(
-  { stores, members }: Pick<Deployment, 'stores' | 'members'>,
+  { stores, members, isWhole = () => true }: Pick<Deployment, 'stores' | 'members' | 'isWhole'>,
   startupTimeout?: number,
 ): Promise<Starts[]> {
   const results = stores.map((config): Starts => ({ config, count: 0, failures: [], slowest: 0 }));
@@ -94,6 +98,7 @@ export async function startWithFrozenMembers(
       await Promise.all(starts);
       closeClients();
       member.resume();
+      await until(isWhole, FAILOVER_LIMIT_MS);
       await until(isServed, FAILOVER_LIMIT_MS);
     }
     return results;

@@ -45,6 +45,7 @@ test('with the sample configuration and no store option, instances start at the 
     {
       stores: [{ kind: 'zookeeper', urls: cluster.members.map(({ url }) => url) }],
       members: cluster.members.filter((member) => member !== leader),
+      isWhole: () => cluster.isWhole(),
     },
     0,
   );
