@@ -33,14 +33,22 @@ export function afterStall(clock: Clock, deadline: number, callback: () => void,
   return { cancel: () => timer.cancel() };
 }
 
-/** The timeout of a request to a server. */
+/**
+ * The timeout of a request to a server. Some clients, such as node-redis, write only at the end of an event loop turn,
+ * so a stall can hold the request back. A late timer therefore gives the server more time, like {@link afterStall}.
+ */
 export class Deadline {
   #timer: Timer;
 
   constructor(timeout: number, onLate: () => void) {
     // Node's timers can fire up to 1 ms early.
-    this.#timer = systemClock.after(Math.max(0, Math.ceil(timeout)) + 1, () => {
-      this.#timer = afterPendingIo(onLate);
+    const delay = Math.max(0, Math.ceil(timeout)) + 1;
+    const deadline = systemClock.now() + delay;
+    this.#timer = systemClock.after(delay, () => {
+      const expire = (): void => void (this.#timer = afterPendingIo(onLate));
+      const grace = Math.min(systemClock.now() - deadline, MAX_SILENCE_MS);
+      if (grace < 1) expire();
+      else this.#timer = systemClock.after(grace, expire);
     });
   }
 

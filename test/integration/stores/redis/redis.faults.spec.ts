@@ -16,7 +16,7 @@ import { RedisServer } from '../../../../tools/servers/redis/redis-server.js';
 import { outcomeOf } from '../../../support/stores/redis/redlock-fixture.js';
 import { TcpProxy } from '../../../../tools/servers/tcp-proxy.js';
 import { TestEngine } from '../../../support/test-engine.js';
-import { elapse, nextTurn, until } from '../../../support/time.js';
+import { block, elapse, nextTurn, until } from '../../../support/time.js';
 
 const cleanUps: (() => unknown)[] = [];
 const stray: unknown[] = [];
@@ -170,9 +170,9 @@ describe.each(clientFamilies.map((family) => [family.name, family] as const))('w
     const server = await startServer();
     const { store } = await openWith(family, server.port);
     const reply = take(store, 'a');
-    const until = performance.now() + 1_700;
-    await new Promise((resolve) => setImmediate(resolve));
-    while (performance.now() < until);
+    // ioredis has written the request by then, but node-redis has not.
+    await nextTurn();
+    block(1_800);
     expect((await reply).fence).toBeDefined();
   });
 
