@@ -37,7 +37,7 @@ const FORMATS = [
 ].map(([, version, commit]) => ({ version: Number(version), commit: commit! }));
 
 /** Those, and the releases that have followed the commit of their format. */
-const COMMITS = [...FORMATS, { version: 2, commit: '680394bd' }];
+const COMMITS = [...FORMATS, { version: 2, commit: '680394bd' }, { version: 4, commit: '4a514ad4' }];
 const CURRENT_VERSION = FORMATS.length;
 
 interface Server {
