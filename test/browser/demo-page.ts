@@ -7,6 +7,7 @@ import { createInterface } from 'node:readline';
 import { DatabaseSync, type SQLInputValue } from 'node:sqlite';
 import type { Page } from 'playwright-core';
 import type { PageState } from '../../tools/demo/src/page/page-contract.js';
+import { USER_ENVIRONMENT } from '../support/user-environment.js';
 
 /** `npm run demo -- --open`, as a user starts it, and the database behind it. */
 export class DemoPage {
@@ -21,7 +22,7 @@ export class DemoPage {
     // Its database is there.
     const folder = mkdtempSync(join(tmpdir(), 'demo-page-'));
     const script = spawn(process.execPath, ['tools/demo/cli/demo.mjs', '--open', '--quick'], {
-      env: { ...process.env, NODE_OPTIONS: '', BROWSER: 'none', PORT: port, TMPDIR: folder, ...variables },
+      env: { ...USER_ENVIRONMENT, BROWSER: 'none', PORT: port, TMPDIR: folder, ...variables },
       stdio: ['ignore', 'pipe', 'inherit'],
     });
     for await (const line of createInterface({ input: script.stdout! })) {

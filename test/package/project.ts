@@ -4,6 +4,7 @@ import { execFile } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { USER_ENVIRONMENT } from '../support/user-environment.js';
 
 /** Timeout for a test or hook, in milliseconds. Installations depend on the network. */
 export const TIMEOUT_MS = 600_000;
@@ -48,9 +49,6 @@ export function nestPackages(nest: NestMajor, ...names: string[]): string[] {
   if (nest === 12) return names.map((name) => pinned(`@nestjs/${name}`));
   return names.map((name) => pinned(`@nestjs/${name}@${name === 'schedule' ? SCHEDULE_MAJORS[nest] : nest}`));
 }
-
-/** Consumers must work without the flags and module paths of this test run. */
-export const USER_ENVIRONMENT = { ...process.env, NODE_OPTIONS: undefined, NODE_PATH: undefined, NODE_ENV: undefined };
 
 /** Runs a program and returns its stdout. Rejects with its whole output if it fails. */
 export function run(program: string, args: readonly string[], cwd = process.cwd(), env = {}): Promise<string> {

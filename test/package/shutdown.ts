@@ -10,7 +10,8 @@ import { freePort } from '../../tools/servers/ports.js';
 import { RedisServer } from '../../tools/servers/redis/redis-server.js';
 import { useCleanUps } from '../support/clean-ups.js';
 import { until } from '../support/time.js';
-import { nestPackages, pinned, USER_ENVIRONMENT, useSandbox, type NestMajor } from './project.js';
+import { USER_ENVIRONMENT } from '../support/user-environment.js';
+import { nestPackages, pinned, useSandbox, type NestMajor } from './project.js';
 
 /** Nest itself can lose what is in flight between its hooks. A wait after them would lose at least 30. */
 const IN_FLIGHT = 2;

@@ -1,4 +1,5 @@
-// `serve.ts <name> [durable]`: starts a private server for a script, prints its URL, and stops it when its input ends.
+// `serve.ts <name> [options as JSON]`: starts a private server for a script, prints its URL, and stops it when its
+// input ends.
 import { once } from 'node:events';
 import { EtcdServer } from './etcd-server.js';
 import { MongodbServer } from './mongodb-server.js';
@@ -8,11 +9,17 @@ import { RedisServer } from './redis/redis-server.js';
 import { startAll } from './server-process.js';
 import { ZookeeperServer } from './zookeeper-server.js';
 
-// Whether the server writes to the disk as in production.
-const durable = process.argv[3] === 'durable';
+interface Options {
+  /** Whether PostgreSQL and MySQL write to the disk as in production. */
+  readonly durable?: boolean;
+  /** Whether Redis has an append-only file, without which a durable job is refused. */
+  readonly appendOnly?: boolean;
+}
+
+const { durable, appendOnly } = JSON.parse(process.argv[3] ?? '{}') as Options;
 
 const starters: Record<string, () => Promise<{ readonly url: string; stop(): Promise<unknown> }>> = {
-  redis: () => RedisServer.start(),
+  redis: () => RedisServer.start(appendOnly ? { args: ['--appendonly', 'yes'] } : {}),
   redlock: async () => {
     const nodes = await startAll(3, () => RedisServer.start());
     return {

@@ -25,20 +25,16 @@ export const SERVERS = {
 /**
  * Starts a private server, the way the tests do, until the script ends.
  *
- * @param durable whether it writes to the disk as in production (postgres and mysql)
+ * @param options see tools/servers/serve.ts
  * @returns its URL
  */
-async function startPrivateServer(name, { durable = false } = {}) {
-  const server = spawn(
-    process.execPath,
-    ['--import', 'tsx', 'tools/servers/serve.ts', name, ...(durable ? ['durable'] : [])],
-    {
-      cwd: root,
-      stdio: ['pipe', 'pipe', 'inherit'],
-      // Ctrl-C is for the script, which then ends the server's input.
-      detached: true,
-    },
-  );
+async function startPrivateServer(name, options) {
+  const server = spawn(process.execPath, ['--import', 'tsx', 'tools/servers/serve.ts', name, JSON.stringify(options)], {
+    cwd: root,
+    stdio: ['pipe', 'pipe', 'inherit'],
+    // Ctrl-C is for the script, which then ends the server's input.
+    detached: true,
+  });
   const ended = once(server, 'close');
   onEnd(async () => {
     server.stdin.end();

@@ -1,6 +1,7 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import type { RunResult } from '../../../tools/demo/src/harness/demo-contract.js';
+import { USER_ENVIRONMENT } from '../../support/user-environment.js';
 
 /** The timeout of a test that runs the demo, in ms. */
 export const TIMEOUT_MS = 240_000;
@@ -65,7 +66,7 @@ export const demo = (...args: readonly string[]) => demoWith({}, args);
 
 /** Runs the demo. Rejects with its output unless it exits with status 0. */
 export async function demoWith(variables: object, args: readonly string[]) {
-  const options = { env: { ...process.env, NODE_OPTIONS: '', ...variables }, timeout: TIMEOUT_MS - 10_000 };
+  const options = { env: { ...USER_ENVIRONMENT, ...variables }, timeout: TIMEOUT_MS - 10_000 };
   try {
     return await promisify(execFile)(process.execPath, ['tools/demo/cli/demo.mjs', '--quick', ...args], options);
   } catch (cause) {

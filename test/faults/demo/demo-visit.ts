@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { RunResult, ScenarioName } from '../../../tools/demo/src/harness/demo-contract.js';
+import { USER_ENVIRONMENT } from '../../support/user-environment.js';
 import { demo, TIMEOUT_MS } from './demo-command.js';
 
 interface Plan {
@@ -43,7 +44,7 @@ export function useVisitor(): (plan: Plan) => Promise<Visit> {
     // It compiles the demo.
     await demo('flash-sale/update');
     folder = mkdtempSync(join(tmpdir(), 'demo-visitor-'));
-    const env = { ...process.env, NODE_OPTIONS: '', TMPDIR: folder };
+    const env = { ...USER_ENVIRONMENT, TMPDIR: folder };
     child = fork('test/faults/demo/demo-visitor.mjs', { env, execArgv: [] });
     await once(child, 'message');
   }, TIMEOUT_MS);

@@ -2,6 +2,7 @@
 import { expect, jest, test } from '@jest/globals';
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
+import { USER_ENVIRONMENT } from '../../support/user-environment.js';
 
 jest.setTimeout(120_000);
 
@@ -16,8 +17,8 @@ const EXPECTED = {
 } as const;
 
 async function run(name: string): Promise<unknown[]> {
-  const env = { ...process.env, NODE_OPTIONS: '' };
-  const { stdout } = await promisify(execFile)(process.execPath, ['tools/demo/pitfalls/index.mjs', name], { env });
+  const options = { env: USER_ENVIRONMENT };
+  const { stdout } = await promisify(execFile)(process.execPath, ['tools/demo/pitfalls/index.mjs', name], options);
   return [...stdout.matchAll(/(?:wrong|right) +(.*)/g)].map(([, json]) => JSON.parse(json!) as unknown);
 }
 

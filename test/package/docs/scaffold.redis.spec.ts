@@ -9,7 +9,8 @@ import { examples, exampleWith } from '../../support/documentation.js';
 import { until } from '../../support/time.js';
 import { paymentModule } from '../payment-module.js';
 import { ProcessGroup } from '../process-group.js';
-import { pinned, run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from '../project.js';
+import { USER_ENVIRONMENT } from '../../support/user-environment.js';
+import { pinned, run, TIMEOUT_MS, useSandbox } from '../project.js';
 
 jest.setTimeout(TIMEOUT_MS);
 

@@ -9,7 +9,8 @@ import { freePort, isListening } from '../../../tools/servers/ports.js';
 import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
 import { until } from '../../support/time.js';
 import { ProcessGroup } from '../process-group.js';
-import { run, TIMEOUT_MS, USER_ENVIRONMENT, useSandbox } from '../project.js';
+import { USER_ENVIRONMENT } from '../../support/user-environment.js';
+import { run, TIMEOUT_MS, useSandbox } from '../project.js';
 
 jest.setTimeout(TIMEOUT_MS);
 

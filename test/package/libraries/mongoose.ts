@@ -3,7 +3,8 @@ import type { MongodbServer } from '../../../tools/servers/mongodb-server.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { until } from '../../support/time.js';
 import { ProcessGroup } from '../process-group.js';
-import { nestPackages, pinned, USER_ENVIRONMENT, type NestMajor, type Sandbox } from '../project.js';
+import { USER_ENVIRONMENT } from '../../support/user-environment.js';
+import { nestPackages, pinned, type NestMajor, type Sandbox } from '../project.js';
 
 const VERSIONS = {
   10: ['@nestjs/mongoose@10.0.7', 'mongoose@7.8.17'],

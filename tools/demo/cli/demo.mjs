@@ -4,6 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { cleanUp, isInterrupted, onEnd } from '../../shared/cleanup.mjs';
 import { showPage } from './page.mjs';
 import { printResults, Progress } from './print.mjs';
+import { serverUrl } from './server-url.mjs';
 import { readOptions } from '../../shared/options.mjs';
 import { SERVERS } from '../../shared/stores.mjs';
 
@@ -109,11 +110,10 @@ async function main({ store, url, quick, json, open, scenarios }) {
   build();
   if (open) return showPage({ store, url, quick });
 
-  const server = SERVERS[store];
-  const serverUrl = server && (url ?? process.env[server.variable] ?? (await server.start()));
+  const location = store === 'sqlite' ? undefined : await serverUrl(store, url);
   const start = performance.now();
   const { openDemo } = await import('../dist/tools/demo/src/harness/open-demo.js');
-  const demo = await openDemo({ store, url: serverUrl, quick });
+  const demo = await openDemo({ store, url: location, quick });
   onEnd(() => demo.close());
   onEnd(demo.listen((event) => progress.update(event, demo.scenarios)));
   const runs = [];

@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process';
 import { onEnd } from '../../shared/cleanup.mjs';
 import { SERVERS } from '../../shared/stores.mjs';
 import { binary } from '../../servers/binaries.mjs';
+import { serverUrl } from './server-url.mjs';
 
 const PORT = 3210;
 const OPENERS = { darwin: ['open'], win32: ['cmd', '/c', 'start', ''] };
@@ -10,15 +11,12 @@ const OPENERS = { darwin: ['open'], win32: ['cmd', '/c', 'start', ''] };
 export async function showPage({ store, url, quick }) {
   const { servePage } = await import('../dist/tools/demo/src/page/serve-page.js');
   const started = {};
-  const startOnce = (name, { start, variable }) =>
-    (started[name] ??= (async () => {
-      const given = name === store ? (url ?? process.env[variable]) : process.env[variable];
-      return given ?? start();
-    })().catch((error) => {
+  const startOnce = (name) =>
+    (started[name] ??= serverUrl(name, name === store ? url : undefined).catch((error) => {
       delete started[name];
       throw error;
     }));
-  const servers = Object.entries(SERVERS).map(([name, server]) => [name, () => startOnce(name, server)]);
+  const servers = Object.keys(SERVERS).map((name) => [name, () => startOnce(name)]);
   const stores = { sqlite: async () => undefined, ...Object.fromEntries(servers) };
   const port = Number(process.env.PORT ?? PORT);
   const page = await servePage({ stores, store, quick, port, needRedis: () => binary('redis-server') });
