@@ -26,7 +26,7 @@ const SPECS = [
   'test/(integration|nightly)/conformance/(redis-cluster|redis-sentinel|redis.other-clients|redlock.mixed-clients)',
   'test/integration/docs/.*(grpc|jobs|consumers|credentials|transactions|guides|mongodb|sql)',
   'test/integration/stores/(?!.*(failover|stress|tables|leases|quorum|process|load))',
-  'test/faults/stores/starts',
+  'test/faults/(stores/starts|shutdown/sigterm|differential)',
   'test/(nightly/)?package/(runtime|types|differential|libraries/(sql-libraries|mikro-orm|prisma8))',
 ];
 

@@ -105,6 +105,18 @@ export function isCqrsEventHandler(type: object, name: string | symbol): boolean
   return name === 'handle' && Reflect.hasMetadata('__eventsHandler__', type);
 }
 
+/** Whether a provider has `@Processor()` of `@nestjs/bullmq`. */
+export function isBullmqProcessor(instance: unknown): boolean {
+  const type: unknown = isObject(instance) && instance.constructor;
+  return typeof type === 'function' && Reflect.hasMetadata('bullmq:processor_metadata', type);
+}
+
+/** Whether a server is that of `Transport.TCP`, to which no provider leads. */
+export function isTcpTransport(server: EventEmitter): boolean {
+  const listeners = ['connection', 'secureConnection'].flatMap((event) => server.listeners(event));
+  return listeners.some(({ name }) => name === 'bound bindHandler');
+}
+
 /** Returns the `GrpcMethodStreamingType` of a gRPC handler. */
 function grpcStreamingOf(handler: object): unknown {
   const [pattern] = [Reflect.getMetadata('microservices:pattern', handler)].flat() as unknown[];

@@ -1,4 +1,5 @@
 import { onAbort } from '../../utils/cancellation.js';
+import { sleep } from '../../utils/clock.js';
 import { EXCLUSIVE } from '../contract/index.js';
 import type { LockCall } from '../engine/calls/lock-request.js';
 import { tokenOf, type Lock } from '../engine/holding/lock.js';
@@ -56,22 +57,33 @@ export class Campaign {
   /** Waits until this process leads, and runs `body` for one term. However the term ends, the lock's signal aborts. */
   async run<T>(body: TermBody<T>): Promise<T> {
     const engine = this.#engine;
-    const wait = new AbortController();
-    const term = new AbortController();
+    const { clock, shutdown } = engine;
+    const deadline = clock.now() + this.call.options.wait;
+    const [standby, wait, term] = [new AbortController(), new AbortController(), new AbortController()];
     const stepDown = (): void => term.abort(new LockLostError(this.call.keys.join(), 'the leader stepped down'));
     const subscriptions = [
-      forwardAbort(this.call.signal, wait),
-      forwardAbort(engine.shutdown.announced, wait),
-      forwardAbort(engine.shutdown.announced, term),
+      forwardAbort(this.call.signal, standby),
+      forwardAbort(shutdown.begun, standby),
+      forwardAbort(standby.signal, wait),
+      forwardAbort(shutdown.announced, wait),
+      forwardAbort(shutdown.announced, term),
     ];
     const call = { ...this.call, signal: wait.signal, bodySignal: term.signal, beforeRelease: stepDown };
+    let hasLed = false;
     try {
       return await engine.run(call, (lock) => {
         // The shutdown may have begun after the grant, and with `enabled: false` there is no wait to abort.
         term.signal.throwIfAborted();
+        hasLed = true;
         this.#reportTerm(lock);
         return body(lock, stepDown);
       });
+    } catch (error) {
+      if (hasLed || !shutdown.isDraining || error !== shutdown.announced.reason) throw error;
+      // It has left the election, but goes on standing by. An application without hooks expects no rejection, and an
+      // unhandled one would end the process under its other calls.
+      await sleep(clock, deadline - clock.now(), { until: standby.signal });
+      throw standby.signal.aborted ? standby.signal.reason : error;
     } finally {
       for (const unsubscribe of subscriptions) unsubscribe?.();
     }

@@ -14,7 +14,7 @@ import type { ClaimedJob, DurableJob } from './job-settings.js';
 export type InstanceState = 'listening' | 'started' | 'starting';
 
 /** How long an instance leaves a tick to the others, in ms. The gaps exceed the usual difference between two clocks. */
-const HEAD_START_MS = { listening: 0, ranLastTick: 50, started: 400, starting: 800 };
+const HEAD_START_MS = { listening: 0, ranLastTick: 50, started: 400, starting: 800, draining: 1_200 };
 
 /**
  * Leaves ticks to the instances that are least likely to exit during a run. A worker keeps the jobs that nobody else
@@ -41,8 +41,8 @@ export class HeadStart {
    */
   async give(backend: Backend, job: ClaimedJob, tick?: Tick): Promise<'none' | 'given' | 'left'> {
     const { clock, shutdown } = this.engine;
-    const state = this.state();
-    if (!this.isStandby(backend)) return 'none';
+    const state = shutdown.isDraining ? 'draining' : this.state();
+    if (state !== 'draining' && !this.isStandby(backend)) return 'none';
     const rank = state === 'started' && this.#ranLastTick.get(job.key) ? 'ranLastTick' : state;
     const headStart = Math.min(HEAD_START_MS[rank], job.onOneInstance.maxDelay / 2);
     const now = this.wallClock();

@@ -186,7 +186,6 @@ export class DurableCall<T> {
   }
 
   #sleep(delay: number): Promise<void> {
-    const { clock, shutdown } = this.progress.context.runtime.engine;
-    return sleep(clock, delay, { until: shutdown.announced });
+    return sleep(this.progress.context.runtime.engine.clock, delay, { until: this.request.stop });
   }
 }

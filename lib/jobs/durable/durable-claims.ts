@@ -24,9 +24,10 @@ export async function durableClaim(
   job: DurableJob,
   tick: Tick,
   givesUp: () => boolean,
+  stop: AbortSignal,
 ): Promise<Claimant & { readonly hasWon: boolean }> {
   const { engine } = context.runtime;
-  const isInterrupted = (): boolean => engine.shutdown.announced.aborted;
+  const isInterrupted = (): boolean => stop.aborted;
   const claim = await context.headStart.claim(backend, job, tick, { isOverdue: givesUp, isInterrupted });
   const claimant = claim.won
     ? { isDurable: true, isExtended: false, holder: engine.label, hasWon: true }

@@ -53,7 +53,8 @@ export class DurableJobs implements DurableContext {
 
   /** The watch repeats the request without its tick, so that it stays within the request's horizon. */
   onControl({ id, backend, request }: DurableProgress<unknown>, control: Control | undefined): void {
-    const look = () => this.#look(backend, { ...request, tick: undefined, since: undefined }, control?.paused);
+    const stop = this.runtime.engine.shutdown.announced;
+    const look = () => this.#look(backend, { ...request, tick: undefined, since: undefined, stop }, control?.paused);
     const isWatched = needsAttention(control) && !request.isStopped();
     this.controlWatch.set(backend, id, request.horizon, isWatched ? look : undefined);
   }

@@ -35,6 +35,8 @@ export interface DurableRequest<T> {
   readonly horizon: number;
   /** When the ticks of a new job begin to count. Default: now. */
   readonly since?: number | undefined;
+  /** Aborts when the job is to be left to the other instances. */
+  readonly stop: AbortSignal;
   /** Whether the job's timer has been stopped since the request. */
   readonly isStopped: () => boolean;
   readonly call: (run: ScheduledRun) => T | Promise<T>;
@@ -101,7 +103,7 @@ export class DurableProgress<T> {
   }
 
   get isStopping(): boolean {
-    return this.context.runtime.engine.shutdown.announced.aborted;
+    return this.request.stop.aborted;
   }
 
   get isHalted(): boolean {

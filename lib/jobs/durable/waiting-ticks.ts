@@ -45,8 +45,8 @@ export class WaitingTicks {
   }
 
   async claimOwn(tick: Tick, cursor: Cursor, givesUp: () => boolean): Promise<boolean> {
-    const { context, backend, job } = this.progress;
-    const claimant = await durableClaim(context, backend, job, tick, givesUp);
+    const { context, backend, job, request } = this.progress;
+    const claimant = await durableClaim(context, backend, job, tick, givesUp, request.stop);
     // After the deadline, the key may have been free because the claim of a plain instance had expired.
     if (!this.#hasCatchUp && claimant.isDurable && this.isOverdue) return false;
     this.#claimant = claimant;
@@ -98,7 +98,8 @@ export class WaitingTicks {
 
   async #claimantOf(time: number, cursor: Cursor): Promise<Claimant | undefined> {
     const { context, backend, job, request, stored } = this.progress;
-    const claim = () => durableClaim(context, backend, job, this.#tickAt(time), () => this.progress.isStopping);
+    const claim = () =>
+      durableClaim(context, backend, job, this.#tickAt(time), () => this.progress.isStopping, request.stop);
     if (this.#hasCatchUp && time === request.tick?.time) return (this.#claimant ??= await claim());
     if (catchesUp(cursor, request) || this.#fired.includes(time)) return claim();
     return stored.persist(() => inspectClaim(backend, job.key, this.#tickAt(time)));

@@ -1,73 +1,31 @@
-// SIGTERM in an application that does not call enableShutdownHooks().
-import { spawn, spawnSync } from 'node:child_process';
+// The drain: SIGTERM in an application that does not call enableShutdownHooks().
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { Agent, request, type IncomingMessage } from 'node:http';
+import { connect } from 'node:http2';
+import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { beforeEach, describe, expect, it } from '@jest/globals';
-import { Queue } from 'bullmq';
+import { describe, expect, it } from '@jest/globals';
 import { createLockService } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
-import { redisStore } from '../../../lib/stores/redis/store/index.js';
-import { freePort } from '../../../tools/servers/ports.js';
-import { RedisServer } from '../../../tools/servers/redis/redis-server.js';
-import { useCleanUps } from '../../support/clean-ups.js';
-import { compiled } from '../../support/compiled.js';
+import { isListening } from '../../../tools/servers/ports.js';
 import { until } from '../../support/time.js';
-import { WorkerProcess } from '../../support/workers/worker-process.js';
-import type { Commands, Config } from './sigterm.worker.js';
+import { PATIENT, useApplications } from './sigterm.js';
 
-const WORKER = 'test/faults/shutdown/sigterm.worker.ts';
-/** Far below the `shutdownTimeout` of the tests that use it, so that only an early end passes. */
-const SOON_MS = 5_000;
-const PATIENT = { shutdownTimeout: '1m' };
+const { cleanUps, redis, start, heldKeys, untilFree, queueOf } = useApplications();
 
-const canUnshare = spawnSync('unshare', ['--pid', '--fork', 'true']).status === 0;
+const deposits = (steps: string[], end: string) =>
+  steps.flatMap((step) => new RegExp(`^deposit (.+) ${end}$`).exec(step)?.[1] ?? []).sort();
 
-const cleanUps = useCleanUps();
-let server: RedisServer;
-
-beforeEach(async () => {
-  server = await RedisServer.start();
-  cleanUps.push(() => server.stop());
-});
-
-async function configOf(given: Partial<Config>) {
-  const port = await freePort();
-  const config: Config = {
-    url: server.url,
-    port,
-    log: join(server.folder, `steps-${port}`),
-    options: PATIENT,
-    ...given,
+/** A client with one kept-alive connection. */
+function clientOf(port: number) {
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  cleanUps.push(async () => agent.destroy());
+  return async (method: string, path: string) => {
+    const sent = request({ host: '127.0.0.1', port, method, path, agent }).end();
+    const [response] = (await once(sent, 'response')) as [IncomingMessage];
+    await text(response);
+    return [response.statusCode, response.headers.connection];
   };
-  writeFileSync(config.log, '');
-  const steps = (): string[] => readFileSync(config.log, 'utf8').split('\n').slice(0, -1);
-  return {
-    config,
-    steps,
-    reaches: (step: string) => until(() => steps().includes(step)),
-    go: () => writeFileSync(`${config.log}.go`, ''),
-    post: (path: string) => fetch(`http://127.0.0.1:${port}/${path}`, { method: 'POST' }),
-  };
-}
-
-async function start(given: Partial<Config> = {}) {
-  const app = await configOf(given);
-  const worker = await WorkerProcess.launch<Commands>(WORKER, app.config, ['--expose-gc']);
-  cleanUps.push(() => worker.kill());
-  /** Resolves once the process has handled the signal. */
-  const signal = async () => {
-    const ended = worker.terminate();
-    await sleep(300);
-    return { ended: Promise.race([ended, sleep(SOON_MS, 'still running', { ref: false })]) };
-  };
-  return { ...app, ...{ worker, remote: worker.remote, signal } };
-}
-
-async function heldKeys(prefix?: string): Promise<string[]> {
-  await using locks = await createLockService({ store: redisStore({ url: server.url, prefix }), logger: false });
-  return (await locks.list()).map(({ key }) => key);
 }
 
 describe('a running call', () => {
@@ -82,14 +40,15 @@ describe('a running call', () => {
     expect(await (await response).text()).toBe('charge 7');
     expect(await ended).toBe('SIGTERM');
     expect(app.steps()).toEqual(['charge 7 starts', 'booked 7', 'charge 7 ends']);
+    expect(app.warnings()).toEqual([]);
     expect(await heldKeys()).toEqual([]);
     const next = await start();
     expect(await (await next.post('orders/7')).text()).toBe('charge 7');
     expect(next.steps()).toEqual([]);
   });
 
-  it.each(['withLock', 'acquire', 'resume', 'transaction', 'runJob', 'durableJob', 'campaign', 'event'] as const)(
-    'of the kind %s makes its nested call, while a new one stays pending',
+  it.each(['withLock', 'acquire', 'resume', 'transaction', 'runJob', 'durableJob', 'event'] as const)(
+    'of the kind %s makes its nested call, and so does a new one',
     async (kind) => {
       const app = await start();
       for (const key of kind === 'resume' ? ['old', 'new'] : []) await app.remote.detach(key);
@@ -99,12 +58,18 @@ describe('a running call', () => {
       const { ended } = await app.signal();
       await app.remote.begin(kind, 'new');
       await app.remote.begin('idempotent', 'new');
-      await sleep(200);
+      await app.reaches('new starts');
+      await app.reaches('charge new starts');
       app.go();
 
       expect(await ended).toBe('SIGTERM');
-      expect(app.steps().sort()).toEqual(['booked old', 'old ends', 'old returns', 'old starts']);
-      expect(await heldKeys()).toEqual(kind === 'resume' ? ['new'] : []);
+      expect(
+        app
+          .steps()
+          .filter((step) => /^booked|returns$|fails|interrupted/.test(step))
+          .sort(),
+      ).toEqual(['booked new', 'booked new', 'booked old', 'new returns', 'new returns', 'old returns']);
+      expect(await heldKeys()).toEqual([]);
     },
   );
 
@@ -120,25 +85,31 @@ describe('a running call', () => {
     expect(app.steps().filter((step) => step === 'k returns')).toHaveLength(3);
   });
 
-  it('gets no more than shutdownTimeout. Its key is then freed, and its waiters have not failed', async () => {
+  it('is cut off and logged at shutdownTimeout. No call has failed, and the keys soon expire', async () => {
     const app = await start({ options: { shutdownTimeout: '1s' } });
     for (const kind of ['withLock', 'withLock', 'idempotent', 'idempotent'] as const) await app.remote.begin(kind, 'k');
-    await app.reaches('charge k starts');
+    await app.remote.begin('permit', 'partner');
+    await app.remote.begin('minHold', 'daily');
+    await until(() => app.steps().length === 4);
 
     const since = performance.now();
     expect(await (await app.signal()).ended).toBe('SIGTERM');
 
     expect(performance.now() - since).toBeGreaterThan(1_000);
-    expect(app.steps().sort()).toEqual(['charge k starts', 'k starts']);
-    expect(await heldKeys()).toEqual([]);
+    expect(app.steps().sort()).toEqual(['charge k starts', 'daily starts', 'k starts', 'partner starts']);
+    expect(app.warnings()).toEqual([
+      expect.stringMatching(/cuts off the idempotent call "charge:k", the holder of "k", .*raise shutdownTimeout/),
+    ]);
+    await untilFree('k', 'partner');
+    expect(await heldKeys()).toEqual(['daily']);
   });
 
   it('does not keep the process from ending if the store has stalled', async () => {
     const app = await start({ options: { shutdownTimeout: '1s' } });
     await app.remote.begin('withLock', 'k');
     await app.reaches('k starts');
-    await server.pause();
-    cleanUps.push(async () => server.resume());
+    await redis().pause();
+    cleanUps.push(async () => redis().resume());
     expect(await (await app.signal()).ended).toBe('SIGTERM');
   });
 
@@ -147,10 +118,10 @@ describe('a running call', () => {
     await app.remote.begin('withLock', 'k');
     await app.reaches('k starts');
     await app.signal();
-    await app.remote.begin('withLock', 'new');
 
     expect(await (await app.signal()).ended).toBe('SIGTERM');
     expect(app.steps()).toEqual(['k starts']);
+    expect(app.warnings()).toEqual([expect.stringMatching(/^A second signal cuts off the holder of "k".*one signal/)]);
   });
 
   it('outlasts a signal that a parent passes on at once', async () => {
@@ -163,16 +134,6 @@ describe('a running call', () => {
     app.go();
 
     await app.reaches('k returns');
-  });
-
-  it('that waits for a second manual lock is not reported as a leak', async () => {
-    const app = await start({ options: { shutdownTimeout: '2s' } });
-    await app.remote.acquireTwice();
-    await app.reaches('first starts');
-    const { ended } = await app.signal();
-    app.go();
-    expect(await ended).toBe('SIGTERM');
-    expect(app.steps()).toEqual(['first starts']);
   });
 
   it('is cut off at once with drainOnSigterm: false on one of the modules', async () => {
@@ -188,7 +149,6 @@ describe('a running call', () => {
     await app.reaches('k starts');
 
     const { ended } = await app.signal();
-    await app.remote.begin('second', 'new');
     app.go();
 
     expect(await ended).toBe('SIGTERM');
@@ -198,82 +158,122 @@ describe('a running call', () => {
 });
 
 describe('the process', () => {
-  it('ends at once if it is idle, also while its store has stalled', async () => {
+  it('ends at once without a call, also during a request, and while its store has stalled', async () => {
     const app = await start();
-    await server.pause();
-    cleanUps.push(async () => server.resume());
-    expect(await (await app.signal()).ended).toBe('SIGTERM');
-    expect(app.steps()).toEqual([]);
-  });
-
-  it('answers a request that only reads, and starts none that can write', async () => {
-    const app = await start();
-    await app.remote.begin('withLock', 'k');
-    await app.reaches('k starts');
-
-    const { ended } = await app.signal();
-    const response = app.post('deposits/1/new').catch(() => 'no response');
-    expect(await (await fetch(`http://127.0.0.1:${app.config.port}/health`)).text()).toBe('up');
-    expect(await Promise.race([response, sleep(300, 'pending')])).toBe('pending');
-    app.go();
-
-    expect([await ended, await response]).toEqual(['SIGTERM', 'no response']);
-    expect(app.steps()).not.toContain('deposit new arrives');
-  });
-
-  it('claims no further tick, and its leader steps down', async () => {
-    const app = await start({ with: ['leader', 'cron'] });
-    await app.reaches('leads');
-    await app.reaches('report starts');
-
-    const { ended } = await app.signal();
-    const started = app.steps().filter((step) => step === 'report starts');
-    await app.reaches('booked by the leader');
-    await sleep(2_200);
-    expect(await heldKeys()).toEqual([]);
-    app.go();
-
-    expect(await ended).toBe('SIGTERM');
-    expect(app.steps().filter((step) => step === 'report starts')).toEqual(started);
-    expect(app.steps().filter((step) => step === 'report ends')).toHaveLength(started.length);
-  });
-
-  it('leaves a standby campaign() pending, whose rejection nothing may handle', async () => {
-    const [leader, standby] = await Promise.all([start(), start()]);
-    await leader.remote.begin('campaign', 'k');
-    await leader.reaches('k starts');
-    await standby.remote.begin('campaign', 'k');
-    expect(await (await standby.signal()).ended).toBe('SIGTERM');
-    expect(standby.steps()).toEqual([]);
+    const response = app.post('exports').catch(() => 'cut off');
+    await app.reaches('export starts');
+    await redis().pause();
+    cleanUps.push(async () => redis().resume());
+    expect([await (await app.signal()).ended, await response]).toEqual(['SIGTERM', 'cut off']);
+    expect(app.steps()).toEqual(['export starts']);
   });
 
   it('keeps no listener once its application has closed', async () => {
     expect(await (await start()).remote.close()).toBe(0);
   });
 
-  (canUnshare ? it : it.skip)('ends with status 143 as the first process of a container', async () => {
-    const { config, reaches, go, post } = await configOf({});
-    const command = ['--pid', '--kill-child', process.execPath, compiled(WORKER)];
-    const parent = spawn('unshare', [...command, JSON.stringify(config)], { stdio: 'inherit' });
-    cleanUps.push(async () => parent.kill('SIGKILL'));
-    const exit = once(parent, 'exit');
-    await until(() => post('none').then(Boolean, () => false));
-    const response = post('orders/7');
-    await reaches('charge 7 starts');
+  it('stops the server and the worker that it opens after a signal during its start-up', async () => {
+    const app = await start({ with: ['migration', 'queue'] }, async (starting) => {
+      await starting.reaches('migration starts');
+      process.kill(starting.pid(), 'SIGTERM');
+      await sleep(300);
+      starting.go();
+    });
+    await until(async () => !(await isListening(app.config.port)));
+    await sleep(1_000);
 
-    process.kill(Number(readFileSync(`/proc/${parent.pid}/task/${parent.pid}/children`, 'utf8')), 'SIGTERM');
-    await sleep(300);
-    go();
+    const job = await queueOf().add('decorated', 'account');
+    await sleep(1_000);
 
-    expect([(await response).status, (await exit)[0]]).toEqual([201, 143]);
+    expect(await job.getState()).toBe('waiting');
+    expect(app.worker.failure).toBeUndefined();
   });
 });
 
-describe('under steady load', () => {
-  const finished = (steps: string[], end: string) =>
-    steps.flatMap((step) => new RegExp(`^deposit (.+) ${end}$`).exec(step)?.[1] ?? []).sort();
+describe('a server', () => {
+  async function startCall(given?: Parameters<typeof start>[0]) {
+    const app = await start(given);
+    await app.remote.begin('withLock', 'k');
+    await app.reaches('k starts');
+    return app;
+  }
 
-  it('a server answers each request that it has started, and fails none', async () => {
+  it.each(['http', 'http2', 'microservice'] as const)('frees its port, and so does one for %s', async (kind) => {
+    const old = await startCall({ with: [kind] });
+    const { port, otherPort } = old.config;
+    const { ended } = await old.signal();
+
+    await until(async () => !(await isListening(port)) && !(await isListening(otherPort)));
+    const next = await start({ with: [kind], port, otherPort });
+    old.go();
+
+    expect((await next.post('deposits/1/next')).status).toBe(201);
+    expect(await ended).toBe('SIGTERM');
+    expect(old.steps()).toEqual(['k starts', 'booked k', 'k ends', 'k returns']);
+  });
+
+  it('that may be a tunnel to the database stays open', async () => {
+    const app = await startCall({ with: ['tunnel'] });
+    await app.signal();
+    await until(async () => !(await isListening(app.config.port)));
+    expect(await isListening(app.config.otherPort)).toBe(true);
+  });
+
+  it('closes an idle connection after its next response', async () => {
+    const app = await startCall();
+    const send = clientOf(app.config.port);
+    expect(await send('GET', '/health')).toEqual([200, 'keep-alive']);
+
+    await app.signal();
+    await until(async () => !(await isListening(app.config.port)));
+
+    expect(await send('POST', '/deposits/1/new')).toEqual([201, 'close']);
+    await expect(send('GET', '/health')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
+  });
+
+  it('finishes a request without a lock that began before the signal', async () => {
+    const app = await startCall();
+    const response = clientOf(app.config.port)('POST', '/exports');
+    await app.reaches('export starts');
+
+    const { ended } = await app.signal();
+    app.go();
+
+    expect([await response, await ended]).toEqual([[201, 'close'], 'SIGTERM']);
+  });
+
+  it('finishes a stream of HTTP/2', async () => {
+    const app = await startCall({ with: ['http2'] });
+    const session = connect(`http://127.0.0.1:${app.config.otherPort}`);
+    cleanUps.push(async () => session.destroy());
+    const response = text(session.request({ ':path': '/' }));
+    await app.reaches('stream starts');
+
+    const { ended } = await app.signal();
+    app.go();
+
+    expect([await response, await ended]).toEqual(['stream', 'SIGTERM']);
+  });
+
+  it('waits neither for a client that has left, nor for an event stream, whose key soon expires', async () => {
+    const app = await startCall();
+    const base = `http://127.0.0.1:${app.config.port}`;
+    for (const path of ['feed', 'locked-feed']) (await fetch(`${base}/${path}`)).text().catch(() => undefined);
+    await until(async () => (await heldKeys()).includes('feed'));
+    const leaving = request(`${base}/exports`, { method: 'POST' }).on('error', () => undefined);
+    leaving.end();
+    await app.reaches('export starts');
+    leaving.destroy();
+
+    const { ended } = await app.signal();
+    app.go();
+
+    expect(await ended).toBe('SIGTERM');
+    expect(app.warnings()).toEqual([]);
+    await untilFree('feed');
+  });
+
+  it('under steady load answers each request that it has started, and fails none', async () => {
     const app = await start();
     const statuses = new Map<string, number>();
     const clients = Array.from({ length: 8 }, async (_, client) => {
@@ -290,28 +290,127 @@ describe('under steady load', () => {
 
     await Promise.all(clients);
     expect(new Set(statuses.values())).toEqual(new Set([201]));
-    expect([...statuses.keys()].sort()).toEqual(finished(app.steps(), 'starts'));
+    expect([...statuses.keys()].sort()).toEqual(deposits(app.steps(), 'arrives'));
+    expect(await heldKeys()).toEqual([]);
+  });
+});
+
+describe('ticks and leaders', () => {
+  it('no further tick is claimed, and the leader steps down', async () => {
+    const app = await start({ with: ['leader', 'cron'] });
+    await app.reaches('leads');
+    await app.reaches('report starts');
+
+    const { ended } = await app.signal();
+    await app.reaches('booked by the leader');
+    await app.remote.begin('cronJob', 'tenant');
+    await sleep(1_000);
+    const started = app.steps().filter((step) => step === 'report starts');
+    await sleep(2_200);
+    expect(await heldKeys()).toEqual([]);
+    app.go();
+
+    expect(await ended).toBe('SIGTERM');
+    expect(app.steps().filter((step) => step === 'report starts')).toEqual(started);
+    expect(app.steps().filter((step) => step === 'report ends')).toHaveLength(started.length);
+    expect(app.steps().filter((step) => step.startsWith('tenant'))).toEqual(['tenant returns']);
+  });
+
+  it.each([0, 1])('a date for runJob() with %d retries runs, after a head start for the others', async (retries) => {
+    const app = await start();
+    await app.remote.begin('withLock', 'k');
+    await app.reaches('k starts');
+    await app.signal();
+
+    const tick = Date.now();
+    expect(await app.remote.runTick(tick, retries)).toBe('ran');
+    expect(Date.now() - tick).toBeGreaterThan(1_000);
+    expect(await app.remote.runTick(tick, retries)).toBeUndefined();
+  });
+
+  it('a standby leaves the election without a rejection, which nothing may handle, until its wait ends', async () => {
+    const [leader, standby] = await Promise.all([start(), start()]);
+    await leader.remote.begin('campaign', 'k');
+    await leader.reaches('k starts');
+    await standby.remote.begin('campaign', 'k');
+    await standby.remote.begin('withLock', 'other');
+    await standby.reaches('other starts');
+
+    const { ended } = await standby.signal();
+    leader.go();
+    await leader.reaches('k returns');
+    expect(await standby.remote.standBy('500ms')).toBe('LockShutdownError');
+    standby.go();
+
+    expect(await ended).toBe('SIGTERM');
+    expect(standby.steps()).toEqual(['other starts', 'booked other', 'other ends', 'other returns']);
+  });
+
+  it('a standby is rejected if its application closes during the drain', async () => {
+    const app = await start();
+    await app.remote.begin('acquire', 'k');
+    await app.reaches('k starts');
+    await app.signal();
+    const standby = app.remote.standBy('1h');
+    app.remote.close().catch(() => undefined);
+    expect(await standby).toBe('LockShutdownError');
+  });
+});
+
+describe('a consumer', () => {
+  it.each(['decorated', 'manual'])('of BullMQ with a %s lock completes its jobs, and takes no other', async (name) => {
+    const queue = queueOf();
+    await queue.addBulk(Array.from({ length: 2_000 }, (_, index) => ({ name, data: String(index % 3) })));
+    const app = await start({ with: ['queue'] });
+    await until(() => deposits(app.steps(), 'ends').length > 30);
+
+    expect(await (await app.signal()).ended).toBe('SIGTERM');
+
+    const completed = (await queue.getCompleted()).map(({ id }) => id).sort();
+    expect(completed).toEqual(deposits(app.steps(), 'starts'));
+    expect(await queue.getJobCounts('failed', 'active')).toEqual({ failed: 0, active: 0 });
     expect(await heldKeys()).toEqual([]);
   });
 
-  it.each(['decorated', 'manual'])(
-    'a BullMQ worker with a %s lock completes its jobs, and fails none',
-    async (name) => {
-      const queue = new Queue('deposits', { connection: { url: server.url } });
-      cleanUps.push(() => queue.close());
-      await queue.addBulk(Array.from({ length: 2_000 }, (_, index) => ({ name, data: String(index % 3) })));
-      const app = await start({ with: ['queue'] });
-      await until(() => finished(app.steps(), 'ends').length > 30);
+  it('of BullMQ completes a job without a lock', async () => {
+    const job = await queueOf().add('slow', '');
+    const app = await start({ with: ['queue'] });
+    await app.remote.begin('withLock', 'k');
+    await Promise.all([app.reaches('k starts'), app.reaches(`job ${job.id} starts`)]);
 
-      expect(await (await app.signal()).ended).toBe('SIGTERM');
+    const { ended } = await app.signal();
+    app.go();
 
-      const completed = (await queue.getCompleted()).map(({ id }) => id).sort();
-      expect(completed).toEqual(finished(app.steps(), 'starts'));
-      expect(await queue.getFailedCount()).toBe(0);
-      expect((await queue.getActive()).map(({ attemptsMade }) => attemptsMade)).toEqual([0, 0, 0, 0]);
-      expect(await heldKeys()).toEqual([]);
-    },
-  );
+    expect([await ended, await job.getState()]).toEqual(['SIGTERM', 'completed']);
+  });
+
+  async function startConsumer(gap: number, given: Parameters<typeof start>[0]) {
+    const app = await start(given);
+    await app.remote.consume('a', gap);
+    await app.remote.begin('withLock', 'k');
+    await Promise.all([app.reaches('k starts'), app.reaches('deposit a-1 starts')]);
+    const { ended } = await app.signal();
+    app.go();
+    expect(await ended).toBe('SIGTERM');
+    return app;
+  }
+
+  it('of another broker ends between two calls', async () => {
+    const app = await startConsumer(2, {});
+    expect(deposits(app.steps(), 'ends')).toEqual(deposits(app.steps(), 'starts'));
+    expect(app.warnings()).toEqual([]);
+  });
+
+  it('without a gap is cut off at shutdownTimeout, and the log names the fix', async () => {
+    const app = await startConsumer(0, { options: { shutdownTimeout: '1s' } });
+    expect(app.warnings()).toEqual([expect.stringMatching(/"account:a".*enableShutdownHooks.*onModuleDestroy/)]);
+  });
+
+  it('without a gap finishes its calls with that fix', async () => {
+    const app = await startConsumer(0, { with: ['hooks'] });
+    expect(deposits(app.steps(), 'ends')).toEqual(deposits(app.steps(), 'starts'));
+    expect(app.warnings()).toEqual([]);
+  });
 });
 
 describe('beside other listeners', () => {
@@ -358,18 +457,5 @@ describe('beside other listeners', () => {
     const before = process.listenerCount('SIGTERM');
     await using _ = await createLockService({ store: memoryStore(), logger: false });
     expect(process.listenerCount('SIGTERM')).toBe(before);
-  });
-
-  it('a worker thread, which receives no signal, does not delay the end', async () => {
-    const { config, reaches, post } = await configOf({});
-    const main = `new (require('node:worker_threads').Worker)(process.argv[1], { argv: [process.argv[2]] })`;
-    const child = spawn(process.execPath, ['-e', main, compiled(WORKER), JSON.stringify(config)], { stdio: 'inherit' });
-    cleanUps.push(async () => child.kill('SIGKILL'));
-    await until(() => post('none').then(Boolean, () => false));
-    post('orders/7').catch(() => undefined);
-    await reaches('charge 7 starts');
-
-    child.kill('SIGTERM');
-    expect(await once(child, 'exit')).toEqual([null, 'SIGTERM']);
   });
 });

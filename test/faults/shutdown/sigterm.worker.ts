@@ -1,14 +1,22 @@
 // An application as `nest new` leaves it, without enableShutdownHooks(). It appends a line to a file for each step.
 import 'reflect-metadata';
 import { BullModule, Processor, WorkerHost } from '@nestjs/bullmq';
-import { Controller, Get, Inject, Injectable, Module, Param, Post } from '@nestjs/common';
+import { Controller, Get, Inject, Injectable, Module, Param, Post, Sse } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { EventEmitter2, EventEmitterModule, OnEvent } from '@nestjs/event-emitter';
+import { Transport } from '@nestjs/microservices';
 import { Cron, ScheduleModule } from '@nestjs/schedule';
 import type { Job } from 'bullmq';
-import { appendFileSync, existsSync } from 'node:fs';
+import { CronJob } from 'cron';
+import cluster from 'node:cluster';
+import { hasSubscribers } from 'node:diagnostics_channel';
+import { appendFileSync, existsSync, writeFileSync } from 'node:fs';
+import { createServer as createHttpServer } from 'node:http';
+import { createServer as createHttp2Server } from 'node:http2';
 import { createRequire } from 'node:module';
+import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { concat, NEVER, Observable, of } from 'rxjs';
 import { IdempotencyModule, Idempotent } from '../../../lib/idempotency/index.js';
 import {
   createLockService,
@@ -21,20 +29,36 @@ import {
   type LockModuleOptions,
 } from '../../../lib/index.js';
 import { redisRecords, redisStore } from '../../../lib/stores/redis/store/index.js';
+import { block } from '../../support/time.js';
 import { answerCalls } from '../../support/workers/answer-calls.js';
 
 export interface Config {
   readonly url: string;
   readonly port: number;
+  /** For the further server of an extra. */
+  readonly otherPort: number;
   readonly log: string;
   readonly options?: Pick<LockModuleOptions, 'shutdownTimeout' | 'drainOnSigterm'>;
   readonly with?: readonly Extra[];
 }
 
-type Extra = keyof typeof EXTRAS | 'leader' | 'cron' | 'queue' | 'hooks' | 'listener' | 'signal-exit' | 'signal-exit3';
+type Extra =
+  | keyof typeof EXTRAS
+  | keyof typeof SERVERS
+  | 'leader'
+  | 'cron'
+  | 'queue'
+  | 'migration'
+  | 'hooks'
+  | 'listener'
+  | 'signal-exit'
+  | 'signal-exit3';
 
-const { url, port, log, options, with: extras = [] } = JSON.parse(process.argv[2]!) as Config;
+const { url, port, otherPort, log, options, with: extras = [] } = JSON.parse(process.argv[2]!) as Config;
 const record = (step: string): void => appendFileSync(log, `${step}\n`);
+const warn = (line: string): void => appendFileSync(`${log}.warnings`, `${line}\n`);
+
+writeFileSync(`${log}.pid`, String(process.pid));
 
 /** Lasts until the test has created a file. */
 async function work(name: string, then?: () => unknown): Promise<string> {
@@ -83,6 +107,48 @@ class Payments {
   }
 }
 
+/** Stands for the consumer of any other broker. */
+@Injectable()
+class Consumer {
+  @Inject(Payments) private readonly payments!: Payments;
+  private isStopped = false;
+  private readonly loops: Promise<void>[] = [];
+
+  start(account: string, gap: number): void {
+    const consume = async (): Promise<void> => {
+      for (let count = 0; !this.isStopped; count += 1) {
+        await this.payments.deposit(account, `${account}-${count}`);
+        if (gap > 0) await sleep(gap);
+      }
+    };
+    this.loops.push(consume());
+  }
+
+  async onModuleDestroy(): Promise<void> {
+    this.isStopped = true;
+    await Promise.all(this.loops);
+  }
+}
+
+@Injectable()
+class Migration {
+  @DistributedLock('migration')
+  async onModuleInit(): Promise<void> {
+    await work('migration');
+  }
+
+  /** Keeps the process alive for long enough to see what the start-up opens. */
+  onApplicationBootstrap(): void {
+    void this.seed();
+  }
+
+  @DistributedLock('seed')
+  async seed(): Promise<void> {
+    record('seed starts');
+    await new Promise(() => undefined);
+  }
+}
+
 @Controller()
 class Routes {
   @Inject(Payments) private readonly payments!: Payments;
@@ -104,6 +170,23 @@ class Routes {
   health(): string {
     return 'up';
   }
+
+  /** Takes no lock, and outlasts the calls by more than their time to reply. */
+  @Post('exports')
+  export(): Promise<string> {
+    return work('export', () => sleep(1_000));
+  }
+
+  @Sse('feed')
+  feed(): Observable<string> {
+    return concat(of('hello'), NEVER);
+  }
+
+  @Sse('locked-feed')
+  @DistributedLock('feed')
+  lockedFeed(): Observable<string> {
+    return this.feed();
+  }
 }
 
 @Processor('deposits', { concurrency: 4 })
@@ -112,6 +195,7 @@ class Deposits extends WorkerHost {
   @Inject(LockService) private readonly locks!: LockService;
 
   override async process({ id, name, data }: Job<string>): Promise<void> {
+    if (name === 'slow') return void (await work(`job ${id}`, () => sleep(1_000)));
     await using _ = name === 'manual' ? await this.locks.acquire(`message:${id}`) : null;
     await sleep(name === 'manual' ? 30 : 0);
     await this.payments.deposit(data, id!);
@@ -152,7 +236,14 @@ const only = <T>(extra: Extra, ...items: T[]): T[] => (extras.includes(extra) ? 
     ...only('queue', BullModule.forRoot({ connection: { url } }), BullModule.registerQueue({ name: 'deposits' })),
   ],
   controllers: [Routes],
-  providers: [Payments, ...only('leader', Leader), ...only('cron', Reports), ...only('queue', Deposits)],
+  providers: [
+    Payments,
+    Consumer,
+    ...only('migration', Migration),
+    ...only('leader', Leader),
+    ...only('cron', Reports),
+    ...only('queue', Deposits),
+  ],
 })
 class AppModule {}
 
@@ -165,6 +256,20 @@ const EXTRAS = {
   standalone: () => createLockService({ store: redisStore({ url, prefix: 'second' }), logger: false }),
 };
 
+const host = '127.0.0.1';
+const SERVERS = {
+  http: () => createHttpServer((_, response) => response.end('up')).listen(otherPort, host),
+  http2: () =>
+    createHttp2Server(
+      (_, response) => void work('stream', () => sleep(1_000)).then((name) => response.end(name)),
+    ).listen(otherPort, host),
+  microservice: () =>
+    app
+      .connectMicroservice({ transport: Transport.TCP, options: { host, port: otherPort, retryAttempts: 5 } })
+      .listen(),
+  tunnel: () => createServer((socket) => socket.end()).listen(otherPort, host),
+};
+
 for (const name of ['signal-exit', 'signal-exit3'] as const) {
   if (!extras.includes(name)) continue;
   const exported = createRequire(import.meta.url)(name) as typeof import('signal-exit').onExit &
@@ -174,15 +279,21 @@ for (const name of ['signal-exit', 'signal-exit3'] as const) {
 if (extras.includes('listener'))
   process.once('SIGTERM', () => record(`${process.listenerCount('SIGTERM')} other listeners`));
 
-const app = await NestFactory.create(AppModule, { logger: false });
+const app = await NestFactory.create(AppModule, { logger: { log: () => undefined, warn, error: warn } });
 if (extras.includes('hooks')) app.enableShutdownHooks();
-await app.listen(port, '127.0.0.1');
+app.getHttpServer().on('close', () => record('the server closes'));
+await SERVERS[extras[0] as keyof typeof SERVERS]?.();
+await app.listen(port, host);
 const [locks, payments] = [app.get(LockService), app.get(Payments)];
 const second = await EXTRAS[extras[0] as keyof typeof EXTRAS]?.();
 
 /** Each does `then` at the end of its work. */
 const CALLS = {
-  withLock: (name: string, then: () => unknown) => locks.withLock(name, { wait: '1m' }, () => work(name, then)),
+  withLock: (name: string, then: () => unknown) =>
+    locks.withLock(name, { wait: '1m' }, ({ signal }) => {
+      signal.addEventListener('abort', () => record(`${name} is interrupted`));
+      return work(name, then);
+    }),
   async acquire(name: string, then: () => unknown) {
     await using _ = await locks.acquire(name);
     await work(name, then);
@@ -197,6 +308,13 @@ const CALLS = {
   runJob: (name: string, then: () => unknown) => locks.runJob(name, { tick: new Date() }, () => work(name, then)),
   durableJob: (name: string, then: () => unknown) =>
     locks.runJob(name, { tick: new Date(), retries: 1 }, () => work(name, then)),
+  cronJob: (name: string) => {
+    const job = CronJob.from({ cronTime: '* * * * * *', onTick: () => undefined });
+    job.lastExecution = new Date();
+    return locks.runJob(name, { tick: job }, () => work(name));
+  },
+  minHold: (name: string) => locks.withLock(name, { minHold: '1m' }, () => work(name)),
+  permit: (name: string) => locks.withLock(name, { permits: 2 }, () => work(name)),
   campaign: (name: string, then: () => unknown) => locks.campaign(name, () => work(name, then)),
   event: (name: string) => locks.withLock(name, () => work(name, () => payments.events.emit('paid', name))),
   second: (name: string, then: () => unknown) => second.withLock(name, () => work(name, then)),
@@ -211,11 +329,15 @@ const commands = {
       (error: unknown) => record(`${name} fails: ${String(error)}`),
     );
   },
-  /** Collects the garbage while a second acquire() is pending under a first. */
-  async acquireTwice(): Promise<void> {
-    locks.on('leaked', ({ key }) => record(`${key} has leaked`));
-    void CALLS.acquire('first', () => locks.acquire('second'));
-    setInterval(() => gc!(), 100);
+  async ping(): Promise<void> {},
+  async consume(account: string, gap: number): Promise<void> {
+    app.get(Consumer).start(account, gap);
+  },
+  async runTick(time: number, retries: number): Promise<string | undefined> {
+    return locks.runJob('nightly', { tick: new Date(time), retries }, () => 'ran');
+  },
+  async standBy(wait: string): Promise<string> {
+    return locks.campaign('k', { wait }, () => 'led').catch((error: Error) => error.name);
   },
   /** Sends them itself, so that a busy machine cannot part them. */
   async signalTwice(): Promise<void> {
@@ -226,8 +348,17 @@ const commands = {
   },
   async close(): Promise<number> {
     await app.close();
-    return process.listenerCount('SIGTERM');
+    return (
+      process.listenerCount('SIGTERM') + process.listenerCount('SIGINT') + +hasSubscribers('http.server.request.start')
+    );
   },
 };
 export type Commands = typeof commands;
-answerCalls(commands);
+if (!cluster.isWorker) answerCalls(commands);
+// Handles SIGTERM after the primary has ended, but before the event loop can notice that.
+process.on('SIGUSR2', () => {
+  const primary = process.ppid;
+  record('blocks');
+  while (process.ppid === primary) block(5);
+  process.emit('SIGTERM', 'SIGTERM');
+});

@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import { getQueueToken, type WorkerHost } from '@nestjs/bullmq';
+import { Module } from '@nestjs/common';
 import { Test } from '@nestjs/testing';
 import { Queue } from 'bullmq';
 import { setTimeout } from 'node:timers/promises';
@@ -37,6 +38,29 @@ function publish(messages: readonly object[]) {
   const producer = guide.apps.at(-1)!.get<Queue>(getQueueToken('payments'));
   return producer.addBulk(messages.map((data) => ({ name: 'payment', data })));
 }
+
+it('the poller ends the messages in progress at a shutdown, and takes no further one', async () => {
+  const providers = await guide.providers();
+  const { PaymentsQueue, PaymentsPoller } = await guide.run('class PaymentsPoller', providers);
+  const [received, deleted]: [string[], string[]] = [[], []];
+  const endless = {
+    async receive() {
+      const batch = ['7', '8'].map((orderId) => ({ id: `${orderId}-${received.length}`, orderId }));
+      received.push(...batch.map(({ id }) => id));
+      return batch;
+    },
+    delete: async ({ id }: { id: string }) => void deleted.push(id),
+  };
+  @Module({ providers: [PaymentsPoller!, ...Object.values(providers), { provide: PaymentsQueue!, useValue: endless }] })
+  class PaymentsModule {}
+  await guide.start(PaymentsModule);
+  await until(() => deleted.length > 10);
+
+  await guide.close();
+
+  expect(deleted.sort()).toEqual(received.sort());
+  expect(guide.ledger.errors).toEqual([]);
+});
 
 describe('the BullMQ processor', () => {
   const remaining = () => queue.getJobCountByTypes('waiting', 'active', 'delayed', 'failed');

@@ -117,7 +117,8 @@ export class WorkerProcess<Commands extends object = object> {
   protected async call<T>(command: string, ...args: readonly unknown[]): Promise<T> {
     if (!this.child.connected) throw this.#failure ?? new Error(`worker ${this.pid} has ended`);
     const id = (this.#calls += 1);
-    this.child.send({ id, command, args });
+    // The process may have ended unnoticed.
+    this.child.send({ id, command, args }, (error) => error && this.#waiting.get(id)?.reject(error));
     return this.#answer(id) as Promise<T>;
   }
 
