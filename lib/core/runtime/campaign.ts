@@ -69,7 +69,7 @@ export class Campaign {
       forwardAbort(shutdown.announced, term),
     ];
     const call = { ...this.call, signal: wait.signal, bodySignal: term.signal, beforeRelease: stepDown };
-    let hasLed = false;
+    let hasLed = false as boolean;
     try {
       return await engine.run(call, (lock) => {
         // The shutdown may have begun after the grant, and with `enabled: false` there is no wait to abort.

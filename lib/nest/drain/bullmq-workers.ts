@@ -6,8 +6,8 @@ interface WorkerHost {
 }
 
 /**
- * Stops the `@Processor()` workers of `@nestjs/bullmq` from taking jobs. Resolves when the outcomes of their active jobs
- * are stored. Never rejects.
+ * Stops the `@Processor()` workers of `@nestjs/bullmq` from taking jobs. Resolves when the outcomes of their active
+ * jobs are stored. Never rejects.
  */
 export async function pauseWorkers(modules: ModulesContainer): Promise<void> {
   const instances = modules.values().flatMap(({ providers }) => providers.values().map(({ instance }) => instance));

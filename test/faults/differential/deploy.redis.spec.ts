@@ -34,13 +34,14 @@ async function deploy(variant: Pick<Config, 'hasPackage' | 'platform'>): Promise
   };
   /** Sends work of each kind, whether or not the earlier work has ended. */
   const round = async (id: string, kinds: readonly ('request' | 'message')[] = ['request', 'message']) => {
-    const sent = kinds.flatMap((kind) => ROUTES.map((route) => send(kind, route, id)));
+    for (const kind of kinds) for (const route of ROUTES) void send(kind, route, id);
     await Promise.all([shop.queue.add(id, {}), sleep(ROUND_MS)]);
-    return sent;
   };
+  /** Also waits for their replies. */
   const rounds = async (name: string, count: number) => {
-    const sent = [];
-    for (let index = 0; index < count; index += 1) sent.push(...(await round(`${name}-${index}`)));
+    const [requests, messages] = [outcomes.request.length, outcomes.message.length];
+    for (let index = 0; index < count; index += 1) await round(`${name}-${index}`);
+    const sent = [...outcomes.request.slice(requests), ...outcomes.message.slice(messages)];
     await Promise.race([Promise.all(sent), sleep(PATIENCE_MS, undefined, { ref: false })]);
   };
 

@@ -337,7 +337,7 @@ const commands = {
     return locks.runJob('nightly', { tick: new Date(time), retries }, () => 'ran');
   },
   async standBy(wait: string): Promise<string> {
-    return locks.campaign('k', { wait }, () => 'led').catch((error: Error) => error.name);
+    return locks.campaign('k', { wait }, () => 'led').catch((error: unknown) => (error as Error).name);
   },
   /** Sends them itself, so that a busy machine cannot part them. */
   async signalTwice(): Promise<void> {
