@@ -149,7 +149,7 @@ export type Runnable = ((this: unknown) => Promise<unknown>) | (new () => object
 /** As {@link runnable}, for a part of an example. */
 export function compiled(fragment: Fragment, scope: Readonly<Record<string, unknown>>): Runnable {
   const isClass = fragment.kind === 'members';
-  const classes = isClass ? [] : [...fragment.body.matchAll(/^class (\w+)/gm)].map(([, name]) => name);
+  const classes = isClass ? [] : [...fragment.body.matchAll(/^(?:abstract )?class (\w+)/gm)].map(([, name]) => name);
   const result = classes.length > 0 ? `\nreturn { ${classes.join(', ')} };` : '';
   const { outputText } = ts.transpileModule(around({ ...fragment, body: fragment.body + result }), {
     compilerOptions: {
