@@ -3,6 +3,7 @@ import { runInThisContext } from 'node:vm';
 import { describeAll, type Activity } from '../../core/engine/calls/grace-period.js';
 import { sleep, systemClock } from '../../utils/clock.js';
 import { WaitGroup } from '../../utils/wait-group.js';
+import { ReplyTime } from './reply-time.js';
 import { Servers } from './servers.js';
 import { StopSignals, type StopHandler } from './stop-signals.js';
 
@@ -11,12 +12,10 @@ const POLL_INTERVAL_MS = 1;
 /** A poll visits every call, so it waits for one more interval for this many. */
 const CALLS_PER_INTERVAL = 100;
 const STOP_INTERVAL_MS = 100;
-/** The time to send the last replies of a microservice, or to acknowledge the last messages. */
-const REPLY_TIME_MS = 250;
+/** An idle connection stays open for this part of the timeout, so that a request on it has the rest to finish. */
+const IDLE_CONNECTION_FRACTION = 1 / 8;
 /** How long an unresponsive store can delay the end of the process. */
 const LAST_REQUESTS_MS = 250;
-/** It must outlast the process, because the calls that are cut off run until then. */
-const LAST_TTL_MS = 2 * LAST_REQUESTS_MS;
 
 const IGNORED_SIGNAL =
   'SIGTERM does not end process 1. It stops its ticks, leaders and BullMQ workers, and serves until it is killed. ' +
@@ -79,7 +78,8 @@ export class Drain implements StopHandler {
   }
 
   onSecondSignal(): void {
-    this.#end('A second signal', SECOND_SIGNAL_FIX);
+    this.#logCutOff('A second signal', SECOND_SIGNAL_FIX);
+    this.#signals.endProcess();
   }
 
   onIgnoredSignal(): void {
@@ -88,20 +88,23 @@ export class Drain implements StopHandler {
   }
 
   async #drain(): Promise<void> {
-    const deadline = systemClock.now() + Math.max(...this.#participants().map((each) => each.shutdownTimeout));
+    const timeout = Math.max(...this.#participants().map(({ shutdownTimeout }) => shutdownTimeout));
+    const [start, replyTime] = [systemClock.now(), new ReplyTime()];
     this.#stopWork({ keepsListening: false });
-    // The reply time counts only once, because a busy consumer never leaves a gap that long.
-    for (let repliedAt: number | undefined; systemClock.now() < deadline;) {
+    let longestTurn = 0;
+    for (let now = start; now - start < timeout;) {
       const calls = this.#calls().length;
-      if (calls === 0 && this.#pausingWorkers.isIdle && !this.#servers.isServing) {
-        repliedAt ??= systemClock.now() + REPLY_TIME_MS;
-        if (systemClock.now() >= repliedAt) break;
-      }
+      if (replyTime.hasPassed(now, calls === 0 && this.#pausingWorkers.isIdle && !this.#servers.isServing)) break;
       await sleep(systemClock, POLL_INTERVAL_MS * (1 + calls / CALLS_PER_INTERVAL));
+      const polledAt = now;
+      now = systemClock.now();
+      longestTurn = Math.max(longestTurn, now - polledAt);
+      if (now - start >= timeout * IDLE_CONNECTION_FRACTION) this.#servers.closeIdleConnections();
     }
+    this.#logCutOff('After shutdownTimeout, the end of the process', TIMEOUT_FIX);
     // Otherwise nothing is awaited, so that no call can start after the last poll.
-    if (this.#activities().length > 0) await this.#shortenLeases();
-    this.#end('After shutdownTimeout, the end of the process', TIMEOUT_FIX);
+    if (this.#activities().length > 0) await this.#shortenLeases(longestTurn);
+    this.#signals.endProcess();
   }
 
   /** Repeats itself, because an application that is still starting opens its servers and workers later. */
@@ -116,20 +119,20 @@ export class Drain implements StopHandler {
     systemClock.after(STOP_INTERVAL_MS, () => this.#stopWork({ keepsListening }));
   }
 
-  /** A release would either fail the holders, or let them run without their locks until the process has ended. */
-  async #shortenLeases(): Promise<void> {
-    const requests = this.#participants().flatMap((participant) => participant.shortenLeases?.(LAST_TTL_MS) ?? []);
+  /**
+   * A release would either fail the holders, or let them run without their locks until the process has ended. The
+   * leases must outlast it instead, also if the event loop is blocked again for `longestTurn` ms.
+   */
+  async #shortenLeases(longestTurn: number): Promise<void> {
+    const ttl = 2 * (LAST_REQUESTS_MS + longestTurn);
+    const requests = this.#participants().flatMap((participant) => participant.shortenLeases?.(ttl) ?? []);
     await Promise.race([Promise.all(requests), sleep(systemClock, LAST_REQUESTS_MS)]);
   }
 
-  #end(cause: string, fix: string): void {
-    try {
-      const calls = this.#calls();
-      if (calls.length > 0)
-        this.#warn(`${cause} cuts off ${describeAll(calls)}, so a repeated call may run again. ${fix}`);
-    } finally {
-      this.#signals.endProcess();
-    }
+  #logCutOff(cause: string, fix: string): void {
+    const calls = this.#calls();
+    if (calls.length > 0)
+      this.#warn(`${cause} cuts off ${describeAll(calls)}, so a repeated call may run again. ${fix}`);
   }
 
   #participants(): DrainParticipant[] {

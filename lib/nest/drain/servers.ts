@@ -1,4 +1,5 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { statSync } from 'node:fs';
 import type { ServerResponse } from 'node:http';
 import { Server, type Socket } from 'node:net';
 import { isTcpTransport } from '../nest-internals.js';
@@ -16,7 +17,8 @@ interface HttpMessage {
  * address of `localhost`. And a second `request` listener would break programs that read their routes from the first.
  */
 export class Servers {
-  readonly #known = new Set<Server>();
+  /** With the {@link socketFileOf} each when it was first seen. */
+  readonly #known = new Map<Server, bigint | undefined>();
   /** The HTTP/2 servers that still have a session, which ends with its last stream. */
   readonly #closing = new Set<Server>();
   /** The last unfinished response of each HTTP/1 connection. Pipelined responses finish in order. */
@@ -42,8 +44,9 @@ export class Servers {
   stop(): void {
     this.#isStopped = true;
     for (const response of this.#responses.values()) if (response) response.shouldKeepAlive = false;
-    for (const server of this.#known) {
-      if (!server.listening) continue;
+    for (const [server, socketFile] of this.#known) {
+      // Closing a Unix socket deletes its path, which a successor may have taken over.
+      if (!server.listening || socketFileOf(server) !== socketFile) continue;
       // These would not run at the end of the process. They may close what a running call needs, or listen again.
       server.removeAllListeners('close');
       if (isHttp2(server)) {
@@ -56,6 +59,11 @@ export class Servers {
     }
   }
 
+  /** Leaves a connection whose response has not been flushed, unlike the method of that name in Node.js. */
+  closeIdleConnections(): void {
+    for (const [socket, response] of this.#responses) if (response === undefined) socket.destroy();
+  }
+
   close(): void {
     for (const [channel, listener] of this.#subscriptions) unsubscribe(channel, listener);
     this.#responses.clear();
@@ -64,15 +72,15 @@ export class Servers {
   #onListening(server: Server): void {
     // Any other server may be a tunnel to the database, which a running call needs.
     if (!isHttp1(server) && !isHttp2(server) && !isTcpTransport(server)) return;
-    for (const other of this.#known) if (!other.listening) this.#known.delete(other);
-    this.#known.add(server);
+    for (const other of this.#known.keys()) if (!other.listening) this.#known.delete(other);
+    this.#known.set(server, socketFileOf(server));
   }
 
   #onRequest({ server, socket, response }: HttpMessage): void {
     if (!this.#responses.has(socket)) {
       socket.once('close', () => this.#responses.delete(socket));
       // It may have been listening before the module started.
-      this.#known.add(server);
+      this.#known.getOrInsertComputed(server, socketFileOf);
     }
     this.#responses.set(socket, response);
     if (this.#isStopped) response.shouldKeepAlive = false;
@@ -86,6 +94,17 @@ export class Servers {
 // By their methods, because Node.js does not export the classes of HTTP/2.
 const isHttp1 = (server: Server): boolean => 'closeIdleConnections' in server;
 const isHttp2 = (server: Server): boolean => 'updateSettings' in server;
+
+/** Returns the inode of the file at the path of a server's Unix socket. */
+function socketFileOf(server: Server): bigint | undefined {
+  const address = server.address();
+  try {
+    return typeof address === 'string' ? statSync(address, { bigint: true }).ino : undefined;
+  } catch {
+    // The file has been deleted, or the socket is abstract.
+    return undefined;
+  }
+}
 
 /** The stream of an `EventSource` has no end to wait for, and its client reconnects. */
 function isFeed(response: ServerResponse): boolean {

@@ -1,13 +1,17 @@
 // The drain: SIGTERM in an application that does not call enableShutdownHooks().
 import { once } from 'node:events';
+import { existsSync, rmSync } from 'node:fs';
 import { Agent, request, type IncomingMessage } from 'node:http';
 import { connect } from 'node:http2';
+import { createConnection, createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, it } from '@jest/globals';
 import { createLockService } from '../../../lib/index.js';
 import { memoryStore } from '../../../lib/stores/memory/index.js';
+import { redisStore } from '../../../lib/stores/redis/store/index.js';
 import { isListening } from '../../../tools/servers/ports.js';
+import { TIMEOUTS } from '../../support/stores/timeouts.js';
 import { until } from '../../support/time.js';
 import { PATIENT, useApplications } from './sigterm.js';
 
@@ -102,6 +106,23 @@ describe('a running call', () => {
     ]);
     await untilFree('k', 'partner');
     expect(await heldKeys()).toEqual(['daily']);
+  });
+
+  it('that blocks the event loop keeps its key until the process has ended', async () => {
+    const app = await start({ options: { shutdownTimeout: '3s' } });
+    await app.remote.begin('blocking', 'k');
+    await app.reaches('k writes');
+    await using rival = await createLockService({
+      store: redisStore({ url: redis().url, ...TIMEOUTS }),
+      logger: false,
+    });
+
+    const ended = app.worker.terminate();
+    const stepsAtTakeover = await rival.withLock('k', { wait: '50s' }, () => app.steps());
+
+    expect(await ended).toBe('SIGTERM');
+    expect(app.steps()).toEqual(stepsAtTakeover);
+    expect(app.warnings()).toEqual([expect.stringContaining('cuts off the holder of "k"')]);
   });
 
   it('does not keep the process from ending if the store has stalled', async () => {
@@ -229,6 +250,36 @@ describe('a server', () => {
 
     expect(await send('POST', '/deposits/1/new')).toEqual([201, 'close']);
     await expect(send('GET', '/health')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
+  });
+
+  it('closes a connection that stays idle, whose late request would be cut off', async () => {
+    const app = await startCall({ options: { shutdownTimeout: '24s' } });
+    const socket = createConnection(app.config.port, '127.0.0.1');
+    socket.write('GET /health HTTP/1.1\r\nHost: shop\r\n\r\n');
+    await once(socket, 'data');
+
+    const [{ ended }] = await Promise.all([app.signal(), once(socket, 'close')]);
+    app.go();
+
+    expect([await ended, app.steps().at(-1)]).toEqual(['SIGTERM', 'k returns']);
+  });
+
+  it('frees its Unix socket', async () => {
+    const app = await startCall({ with: ['socket'] });
+    await app.signal();
+    expect(existsSync(`${app.config.log}.sock`)).toBe(false);
+  });
+
+  it('leaves a Unix socket to the successor that has taken over its path', async () => {
+    const app = await startCall({ with: ['socket'] });
+    const path = `${app.config.log}.sock`;
+    rmSync(path);
+    await using _ = createServer((socket) => socket.end('successor')).listen(path);
+
+    const { ended } = await app.signal();
+    app.go();
+
+    expect([await ended, await text(createConnection(path))]).toEqual(['SIGTERM', 'successor']);
   });
 
   it('finishes a request without a lock that began before the signal', async () => {

@@ -267,6 +267,7 @@ const SERVERS = {
     app
       .connectMicroservice({ transport: Transport.TCP, options: { host, port: otherPort, retryAttempts: 5 } })
       .listen(),
+  socket: () => createHttpServer((_, response) => response.end('up')).listen(`${log}.sock`),
   tunnel: () => createServer((socket) => socket.end()).listen(otherPort, host),
 };
 
@@ -281,6 +282,8 @@ if (extras.includes('listener'))
 
 const app = await NestFactory.create(AppModule, { logger: { log: () => undefined, warn, error: warn } });
 if (extras.includes('hooks')) app.enableShutdownHooks();
+// So that only the drain closes an idle connection.
+app.getHttpServer().keepAliveTimeout = 0;
 app.getHttpServer().on('close', () => record('the server closes'));
 await SERVERS[extras[0] as keyof typeof SERVERS]?.();
 await app.listen(port, host);
@@ -313,6 +316,14 @@ const CALLS = {
     job.lastExecution = new Date();
     return locks.runJob(name, { tick: job }, () => work(name));
   },
+  blocking: (name: string) =>
+    locks.withLock(name, async () => {
+      for (;;) {
+        record(`${name} writes`);
+        await sleep(1);
+        block(1_500);
+      }
+    }),
   minHold: (name: string) => locks.withLock(name, { minHold: '1m' }, () => work(name)),
   permit: (name: string) => locks.withLock(name, { permits: 2 }, () => work(name)),
   campaign: (name: string, then: () => unknown) => locks.campaign(name, () => work(name, then)),
