@@ -5,7 +5,7 @@ const REPLY_TIME_MS = 250;
  * Chooses the moment without work at which the process ends.
  *
  * The reply time counts only from the first such moment, because a busy consumer never leaves a gap that long. The
- * process then ends in the middle of a gap: at its start, the consumer has yet to acknowledge the work that it has done.
+ * process then ends in the middle of a gap: at its start, the consumer has yet to acknowledge its finished work.
  */
 export class ReplyTime {
   #endsAt: number | undefined;
