@@ -97,8 +97,8 @@ const isHttp2 = (server: Server): boolean => 'updateSettings' in server;
 
 /** Returns the inode of the file at the path of a server's Unix socket. */
 function socketFileOf(server: Server): bigint | undefined {
-  const address = server.address();
   try {
+    const address = server.address();
     return typeof address === 'string' ? statSync(address, { bigint: true }).ino : undefined;
   } catch {
     // The file has been deleted, or the socket is abstract.
