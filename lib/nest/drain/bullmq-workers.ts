@@ -1,4 +1,5 @@
 import type { ModulesContainer } from '@nestjs/core';
+import { instanceOf } from '../custom-providers.js';
 import { isBullmqProcessor } from '../nest-internals.js';
 
 interface WorkerHost {
@@ -10,7 +11,7 @@ interface WorkerHost {
  * jobs are stored. Never rejects.
  */
 export async function pauseWorkers(modules: ModulesContainer): Promise<void> {
-  const instances = modules.values().flatMap(({ providers }) => providers.values().map(({ instance }) => instance));
+  const instances = modules.values().flatMap(({ providers }) => providers.values().map(instanceOf));
   const pauses: Promise<void>[] = [];
   for (const instance of instances) {
     try {
