@@ -111,7 +111,7 @@ export function isBullmqProcessor(instance: unknown): boolean {
   return typeof type === 'function' && Reflect.hasMetadata('bullmq:processor_metadata', type);
 }
 
-/** Whether a server is that of `Transport.TCP`, to which no provider leads. */
+/** Whether a server is that of `Transport.TCP`, which cannot be reached through dependency injection. */
 export function isTcpTransport(server: EventEmitter): boolean {
   const listeners = ['connection', 'secureConnection'].flatMap((event) => server.listeners(event));
   return listeners.some(({ name }) => name === 'bound bindHandler');

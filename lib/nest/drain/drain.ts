@@ -9,8 +9,9 @@ import { StopSignals, type StopHandler } from './stop-signals.js';
 
 /** The gap between two calls of a consumer can be as short as one round trip to its broker. */
 const POLL_INTERVAL_MS = 1;
-/** A poll visits every call, so it waits for one more interval for this many. */
+/** Each poll lists all calls, so the pause after it grows by one interval for every 100 of them. */
 const CALLS_PER_INTERVAL = 100;
+/** How often the drain looks for servers and workers that have started since the signal. */
 const STOP_INTERVAL_MS = 100;
 /** An idle connection stays open for this part of the timeout, so that a request on it has the rest to finish. */
 const IDLE_CONNECTION_FRACTION = 1 / 8;
@@ -47,8 +48,8 @@ export interface DrainedApplication {
  * finished.
  *
  * No client, message or job may fare worse than at an immediate end. So the drain only stops the sources of new work.
- * It runs no hook, and neither holds back, refuses nor interrupts a call: an error would use up an attempt of a message
- * that the end of the process has delivered again.
+ * It runs no hook, and neither holds back, refuses nor interrupts a call: an error would use up an attempt of its
+ * message, whereas the broker redelivers it if the process ends.
  */
 export class Drain implements StopHandler {
   static #current: Drain | undefined;
@@ -102,7 +103,7 @@ export class Drain implements StopHandler {
       if (now - start >= timeout * IDLE_CONNECTION_FRACTION) this.#servers.closeIdleConnections();
     }
     this.#logCutOff('After shutdownTimeout, the end of the process', TIMEOUT_FIX);
-    // Otherwise nothing is awaited, so that no call can start after the last poll.
+    // With no activity left, the process ends in the same tick as the last poll, before another call can start.
     if (this.#activities().length > 0) await this.#shortenLeases(longestTurn);
     this.#signals.endProcess();
   }
@@ -120,8 +121,8 @@ export class Drain implements StopHandler {
   }
 
   /**
-   * A release would either fail the holders, or let them run without their locks until the process has ended. The
-   * leases must outlast it instead, also if the event loop is blocked again for `longestTurn` ms.
+   * Lets the held keys expire soon after the process has ended. A release would either fail their holders, or let them
+   * run without their locks until then. The leases allow for the event loop to be blocked again for `longestTurn` ms.
    */
   async #shortenLeases(longestTurn: number): Promise<void> {
     const ttl = 2 * (LAST_REQUESTS_MS + longestTurn);

@@ -17,7 +17,7 @@ interface HttpMessage {
  * address of `localhost`. And a second `request` listener would break programs that read their routes from the first.
  */
 export class Servers {
-  /** With the {@link socketFileOf} each when it was first seen. */
+  /** Each server, with the inode that its Unix socket had when it was first seen, if it has one. */
   readonly #known = new Map<Server, bigint | undefined>();
   /** The HTTP/2 servers that still have a session, which ends with its last stream. */
   readonly #closing = new Set<Server>();
@@ -37,17 +37,17 @@ export class Servers {
 
   /** Whether an accepted request is running. */
   get isServing(): boolean {
-    return this.#closing.size > 0 || this.#responses.values().some((response) => response && !isFeed(response));
+    return this.#closing.size > 0 || this.#responses.values().some((response) => response && !isEventStream(response));
   }
 
   /** Frees the ports, as the end of the process would. Each connection closes after its next response. Idempotent. */
   stop(): void {
     this.#isStopped = true;
     for (const response of this.#responses.values()) if (response) response.shouldKeepAlive = false;
-    for (const [server, socketFile] of this.#known) {
+    for (const [server, inode] of this.#known) {
       // Closing a Unix socket deletes its path, which a successor may have taken over.
-      if (!server.listening || socketFileOf(server) !== socketFile) continue;
-      // These would not run at the end of the process. They may close what a running call needs, or listen again.
+      if (!server.listening || socketInodeOf(server) !== inode) continue;
+      // The signal alone would run no `close` listener. One may close what a running call needs, or listen again.
       server.removeAllListeners('close');
       if (isHttp2(server)) {
         this.#closing.add(server);
@@ -59,7 +59,7 @@ export class Servers {
     }
   }
 
-  /** Leaves a connection whose response has not been flushed, unlike the method of that name in Node.js. */
+  /** Unlike `http.Server.closeIdleConnections()`, it keeps a connection whose response is still being sent. */
   closeIdleConnections(): void {
     for (const [socket, response] of this.#responses) if (response === undefined) socket.destroy();
   }
@@ -73,14 +73,14 @@ export class Servers {
     // Any other server may be a tunnel to the database, which a running call needs.
     if (!isHttp1(server) && !isHttp2(server) && !isTcpTransport(server)) return;
     for (const other of this.#known.keys()) if (!other.listening) this.#known.delete(other);
-    this.#known.set(server, socketFileOf(server));
+    this.#known.set(server, socketInodeOf(server));
   }
 
   #onRequest({ server, socket, response }: HttpMessage): void {
     if (!this.#responses.has(socket)) {
       socket.once('close', () => this.#responses.delete(socket));
       // It may have been listening before the module started.
-      this.#known.getOrInsertComputed(server, socketFileOf);
+      this.#known.getOrInsertComputed(server, socketInodeOf);
     }
     this.#responses.set(socket, response);
     if (this.#isStopped) response.shouldKeepAlive = false;
@@ -91,12 +91,12 @@ export class Servers {
   }
 }
 
-// By their methods, because Node.js does not export the classes of HTTP/2.
+// Servers are recognized by their methods, because Node.js does not export the classes of HTTP/2.
 const isHttp1 = (server: Server): boolean => 'closeIdleConnections' in server;
 const isHttp2 = (server: Server): boolean => 'updateSettings' in server;
 
 /** Returns the inode of the file at the path of a server's Unix socket. */
-function socketFileOf(server: Server): bigint | undefined {
+function socketInodeOf(server: Server): bigint | undefined {
   try {
     const address = server.address();
     return typeof address === 'string' ? statSync(address, { bigint: true }).ino : undefined;
@@ -107,7 +107,7 @@ function socketFileOf(server: Server): bigint | undefined {
 }
 
 /** The stream of an `EventSource` has no end to wait for, and its client reconnects. */
-function isFeed(response: ServerResponse): boolean {
+function isEventStream(response: ServerResponse): boolean {
   const { method, headers } = response.req;
   // getHeader() can miss what was passed to writeHead().
   const type = response.getHeader('content-type') ?? headers.accept;

@@ -82,7 +82,8 @@ export class StopSignals {
 
 /**
  * PM2 stops a process with SIGINT. At a terminal, that signal is Ctrl+C, which a listener would disable while the event
- * loop is blocked. So it is in `docker run`, where process 1 survives it, and no SIGKILL follows.
+ * loop is blocked. `docker run` forwards Ctrl+C to process 1, which survives it. No SIGKILL follows, so its jobs must
+ * go on.
  */
 function stopSignals(): StopSignal[] {
   return process.pid === 1 || [0, 1, 2].some((fd) => isatty(fd)) ? ['SIGTERM'] : ['SIGTERM', 'SIGINT'];

@@ -59,7 +59,8 @@ async function deploy(variant: Pick<Config, 'hasPackage' | 'platform'>): Promise
   await rounds('during', ROUNDS_DURING_SLOW_WORK);
 
   shop.release();
-  // Any end of a process cuts off the messages in flight. One at a time, that is less than the slow ones lose.
+  // Any end of a process cuts off the messages in flight, so they now go one at a time. At most one is then lost, and
+  // the run without the package loses its two slow ones.
   const messages = (async () => {
     for (let index = 0; !hasEnded; index += 1)
       await Promise.all([send('message', 'locked', `last-${index}`), sleep(ROUND_MS)]);
