@@ -34,6 +34,9 @@ const ENGINE = ['reporting', 'backend', 'calls', 'holding', 'waiting', 'transact
 /** The folders of jobs below their runner. Each may import only those before it. */
 const JOBS = ['timetable', 'claims', 'durable'].map((name) => `jobs/${name}`);
 
+/** The files outside `instrumentation` that may use its wrappers, because they change Nest's own handlers. */
+const WRAPPERS_OF_NEST = ['nest/events/event-patterns'];
+
 const lib = (...paths) => `^lib/(${paths.join('|')})(/|\\.ts$)`;
 const packages = (...names) => `(^|node_modules/)(@types/)?(${names.join('|')})(/|$)`;
 
@@ -91,7 +94,14 @@ export default {
       layer(`${name}-knows-only-the-folders-before-it`, lib(name), [...FOUNDATION, ...ENGINE.slice(0, index + 1)]),
     ),
     layer('core-knows-no-backend', lib('core'), ['utils', 'core']),
-    layer('nest-knows-only-core-and-sql-access', lib('nest'), ['utils', 'core', 'sql-access', 'nest']),
+    layer('instrumentation-knows-no-nest', lib('instrumentation'), ['utils', 'core', 'sql-access', 'instrumentation']),
+    {
+      name: 'only-instrumentation-wraps',
+      severity: 'error',
+      from: { path: '^lib/', pathNot: lib('instrumentation', ...WRAPPERS_OF_NEST) },
+      to: { path: lib('instrumentation/wrappers', 'instrumentation/libraries') },
+    },
+    layer('nest-knows-no-feature', lib('nest'), ['utils', 'core', 'sql-access', 'instrumentation', 'nest']),
     ...JOBS.map((name, index) =>
       layer(`${name}-knows-only-core-and-the-folders-before-it`, lib(name), [
         'utils',
@@ -131,6 +141,7 @@ export default {
           'core',
           'jobs/(?!nest/)[^/]+',
           'sql-access',
+          'instrumentation',
           'stores',
           'fencing',
           'transaction',

@@ -17,14 +17,14 @@ import {
 import { participantOf, startRuntime } from './lock-startup.js';
 import { LockService } from './lock.service.js';
 import { InterceptorBinder, LockInterceptorBindingModule } from './nest/discovery/interceptor-binding.module.js';
+import { LockInstrumentationModule } from './nest/instrumentation.module.js';
 import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 import { LazyModules } from './nest/leaders/lazy-modules.js';
 import { LeaderElections } from './nest/leaders/leader-elections.js';
 import { LockLifecycleModule } from './nest/lifecycle.module.js';
-import { Shutdown } from './nest/shutdown.js';
 import { forwardService, provideRef, requireOptionsSource, requireSingletonOptions } from './nest/module-providers.js';
 import { LockRuntimeRef } from './nest/runtime-ref.js';
-import { LockTransactionsModule } from './nest/transactions/transactions.module.js';
+import { Shutdown } from './nest/shutdown.js';
 
 const logger = escapingLogger('LockModule');
 // A string, because Nest 12 cannot report a dependency cycle through a symbol.
@@ -47,7 +47,7 @@ const definition = new ConfigurableModuleBuilder<LockModuleOptions>({ moduleName
           LockLifecycleModule,
           LockInterceptorBindingModule,
           LockJobsModule,
-          LockTransactionsModule,
+          LockInstrumentationModule,
         ],
         providers: [
           ...(module.providers ?? []),

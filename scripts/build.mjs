@@ -17,9 +17,9 @@ const CLI = { name: 'cli', source: 'lib/cli/main.ts' };
  */
 const CHUNKS = {
   foundation:
-    /^(utils|core\/(contract|deadline|errors|options|load-package|fingerprint|result-codec|keys\/(canonical|listed|lock)-key))\b/,
+    /^(utils|sql-access\/mysql-marks|core\/(contract|deadline|errors|options|load-package|fingerprint|result-codec|keys\/(canonical|listed|lock)-key))\b/,
   engine: /^core\/engine\//,
-  nest: /^(core\/|nest\/|jobs\/|lock)/,
+  nest: /^(core\/|instrumentation\/|nest\/|jobs\/|lock)/,
   stores: /^stores\/common\//,
 };
 

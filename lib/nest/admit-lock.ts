@@ -1,10 +1,10 @@
 import type { LockBody } from '../core/engine/holding/lock.js';
 import type { LockControls, LockRuntime } from '../core/runtime/lock-runtime.js';
-import { afterSenders, hasSender } from './events/current-event.js';
+import { afterSenders, hasSender } from '../instrumentation/events/current-event.js';
+import { watchedDrivers } from '../instrumentation/index.js';
 import { eventWaitOf } from './events/event-wait.js';
 import { LockWatch } from './transactions/lock-watch.js';
 import { checkLock, type LockUse } from './transactions/unsafe-calls.js';
-import { watchedDrivers } from './transactions/watch-drivers.js';
 
 type Watched = <R>(body: LockBody<R>) => LockBody<R>;
 

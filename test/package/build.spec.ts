@@ -56,14 +56,14 @@ describe.each(['dist/esm', 'dist/cjs'])('%s', (folder) => {
   test('the root entry loads no store and no feature', () => {
     expect(
       sourcesLoadedBy('index').filter(
-        (source) => !/^lib\/(core\/|jobs\/|nest\/|sql-access\/|utils\/|[^/]+$)/.test(source),
+        (source) => !/^lib\/(core\/|instrumentation\/|jobs\/|nest\/|sql-access\/|utils\/|[^/]+$)/.test(source),
       ),
     ).toEqual([]);
   });
 
   test.each(STORE_ENTRY_POINTS)('$name loads neither the engine nor another store', ({ name }) => {
     const others = STORE_ENTRY_POINTS.filter((store) => store.name !== name).map(({ source }) => `${dirname(source)}/`);
-    const foreign = ['lib/core/engine/', 'lib/nest/', ...others];
+    const foreign = ['lib/core/engine/', 'lib/instrumentation/', 'lib/nest/', ...others];
     expect(sourcesLoadedBy(name).filter((source) => foreign.some((path) => source.startsWith(path)))).toEqual([]);
   });
 

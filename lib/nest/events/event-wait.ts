@@ -5,7 +5,7 @@ import { TransactionScope } from '../../core/engine/transactions/transaction.js'
 import { canonicalKey } from '../../core/keys/index.js';
 import type { LockOptions } from '../../core/options/index.js';
 import { EVENT_WAIT_MS, type LockRuntime } from '../../core/runtime/lock-runtime.js';
-import { currentEvent } from './current-event.js';
+import { currentEvent } from '../../instrumentation/events/current-event.js';
 
 /** The limit while a sender that may await the event holds a lock or a transaction, which can deadlock. */
 const NESTED_EVENT_WAIT_MS = 30_000;

@@ -1,18 +1,16 @@
 import { HttpException, type ExecutionContext } from '@nestjs/common';
-import { AsyncContext } from '../../utils/async-context.js';
+import { interceptedRequests, type InterceptedRequest } from '../../instrumentation/transactions/owner.js';
 import { onAbort } from '../../utils/cancellation.js';
 import { nextMoment } from '../../utils/moment.js';
 import { hasClientGivenUp, httpResponseOf, isClientGone, onClientGone, requestObjectOf } from './transports.js';
 
 type Outcome = 'pending' | 'success' | 'error';
 
-const requests = new AsyncContext<CurrentRequest>();
-
 /**
  * The request or message that the running code serves, as one pass through `LockInterceptor` sees it. After a timeout
  * and a retry, the first pass is abandoned, but the one around it is not.
  */
-export class CurrentRequest {
+export class CurrentRequest implements InterceptedRequest {
   #isAbandoned = false;
   #outcome: Outcome = 'pending';
   #controller: AbortController | undefined;
@@ -20,7 +18,6 @@ export class CurrentRequest {
   /** Only the outermost pass has listeners. */
   #listeners: Set<() => void> | undefined;
 
-  /** The moment before the request's first interceptor. */
   readonly since: number;
 
   constructor(
@@ -31,7 +28,7 @@ export class CurrentRequest {
   }
 
   static get(): CurrentRequest | undefined {
-    return requests.get();
+    return interceptedRequests.get() as CurrentRequest | undefined;
   }
 
   get routeHandler(): object | undefined {
@@ -83,7 +80,7 @@ export class CurrentRequest {
   }
 
   run<T>(callback: () => T): T {
-    return requests.run(this, callback);
+    return interceptedRequests.run(this, callback);
   }
 
   abandon(): void {
@@ -110,7 +107,7 @@ export class CurrentRequest {
 
 /** Returns the object that `<ctx.…>` reads. */
 export function currentRequestObject(): unknown {
-  const request = requests.get();
+  const request = CurrentRequest.get();
   return request && requestObjectOf(request.context);
 }
 

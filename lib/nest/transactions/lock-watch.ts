@@ -3,12 +3,16 @@ import type { Lock, LockBody } from '../../core/engine/holding/lock.js';
 import { enclosingTransactions, type Transaction } from '../../core/engine/transactions/transaction.js';
 import { optionError } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
+import { keepsSnapshot } from '../../instrumentation/transactions/isolation.js';
+import { OLD_SNAPSHOT } from '../../instrumentation/transactions/refusals.js';
+import { WatchedCall } from '../../instrumentation/transactions/watched-call.js';
+import {
+  connectionsOf,
+  driverTransactionsOf,
+  type DriverTransaction,
+} from '../../instrumentation/transactions/watched-connection.js';
 import { sleep, systemClock } from '../../utils/clock.js';
-import { keepsSnapshot } from './isolation.js';
-import { OLD_SNAPSHOT } from './refusals.js';
 import type { LockUse } from './unsafe-calls.js';
-import { WatchedCall } from './watched-call.js';
-import { connectionsOf, driverTransactionsOf, type DriverTransaction } from './watched-connection.js';
 
 /** An interceptor can skip both the commit and the rollback, and a failed connection reports neither. */
 const COMMIT_TIMEOUT_MS = 5_000;

@@ -3,14 +3,14 @@ import { limitOf } from '../../core/engine/calls/lock-request.js';
 import { enclosingTransactions, TransactionScope } from '../../core/engine/transactions/transaction.js';
 import { isObject, optionError, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
+import { hasUnsafeLevel, openBeginOf, type Begin } from '../../instrumentation/transactions/isolation.js';
+import { isOpenTransaction } from '../../instrumentation/transactions/open-transaction.js';
+import { PASSED_UNFOLLOWED, RECORD_IN_TRANSACTION, UNSAFE_LEVEL } from '../../instrumentation/transactions/refusals.js';
 import { executorOf } from '../../sql-access/executor.js';
 import { isMysqlConnection } from '../../sql-access/libraries/mysql2.js';
 import { MYSQL_STATUS } from '../../sql-access/results.js';
 import { fieldOf, hasMembers, unlessItThrows } from '../../utils/members.js';
 import type { CurrentRequest } from '../interceptors/current-request.js';
-import { hasUnsafeLevel, openBeginOf, type Begin } from './isolation.js';
-import { isOpenTransaction } from './libraries.js';
-import { PASSED_UNFOLLOWED, RECORD_IN_TRANSACTION, UNSAFE_LEVEL } from './refusals.js';
 
 /** The usual names of a transaction in options, a request or a repository. */
 const FIELDS = 'transaction tx trx session manager entityManager em queryRunner client connection db'.split(' ');

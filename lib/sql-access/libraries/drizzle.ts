@@ -1,9 +1,7 @@
 import { hasMethod } from '../../core/options/index.js';
-import { fieldOf, inherits } from '../../utils/members.js';
-import { wrap } from '../../utils/method-wrappers.js';
+import { inherits, type Members } from '../../utils/members.js';
 import { has, type Client, type Recognize, type SqlDialect, type Statement } from './common/client.js';
 import { affectedRows, driverRows } from './common/driver-results.js';
-import type { Transactions } from './common/transactions.js';
 import { callbackOf, notATransaction, unknownVersion } from './common/unusable.js';
 import { ONE_LOCK_ADVICE, sqlite } from './sqlite.js';
 
@@ -59,14 +57,7 @@ export function drizzle(db: unknown, recognize: Recognize): Client | undefined {
   };
 }
 
-const isDrizzle = (db: unknown): boolean => inherits(Object(db) as object, 'transaction', 'selectDistinct');
+export const isDrizzle = (db: unknown): boolean => inherits(Object(db) as object, 'transaction', 'selectDistinct');
 
-export const drizzleTransactions: Transactions = {
-  // Drizzle does not reveal whether it has ended.
-  isOpen: (db) => isDrizzle(db) && inherits(db, 'rollback'),
-  follow(db, begins) {
-    const primary = [db, fieldOf(db, '$primary')].find(isDrizzle);
-    wrap(primary, ['transaction'], begins());
-    return primary !== undefined;
-  },
-};
+/** Drizzle does not reveal whether it has ended. */
+export const isOpenInDrizzle = (db: Members): boolean => isDrizzle(db) && inherits(db, 'rollback');

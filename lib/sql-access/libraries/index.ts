@@ -1,17 +1,17 @@
 // The supported SQL libraries.
+import type { Members } from '../../utils/members.js';
 import { adapter } from './adapter.js';
 import type { Client, Recognize } from './common/client.js';
-import type { Transactions } from './common/transactions.js';
-import { drizzle, drizzleTransactions } from './drizzle.js';
-import { knex, knexTransactions } from './knex.js';
-import { kysely, kyselyTransactions } from './kysely.js';
-import { mikroOrm, mikroOrmTransactions } from './mikro-orm.js';
+import { drizzle, isOpenInDrizzle } from './drizzle.js';
+import { knex, isOpenInKnex } from './knex.js';
+import { kysely, isOpenInKysely } from './kysely.js';
+import { mikroOrm, isOpenInMikroOrm } from './mikro-orm.js';
 import { mysql2 } from './mysql2.js';
-import { pg, pgTransactions } from './pg.js';
-import { prisma, prismaTransactions, refusePrisma8 } from './prisma.js';
-import { sequelize, sequelizeTransactions } from './sequelize.js';
+import { pg, isOpenInPg } from './pg.js';
+import { prisma, isOpenInPrisma, refusePrisma8 } from './prisma.js';
+import { sequelize, isOpenInSequelize } from './sequelize.js';
 import { sqlite } from './sqlite.js';
-import { typeorm, typeormTransactions } from './typeorm.js';
+import { typeorm, isOpenInTypeorm } from './typeorm.js';
 
 /** Returns `undefined` for a value of another library. */
 type Library = (value: unknown, recognize: Recognize) => Client | undefined;
@@ -32,16 +32,19 @@ const LIBRARIES: readonly Library[] = [
   sqlite,
 ];
 
-export const SQL_TRANSACTIONS: readonly Transactions[] = [
-  typeormTransactions,
-  sequelizeTransactions,
-  prismaTransactions,
-  mikroOrmTransactions,
-  kyselyTransactions,
-  knexTransactions,
-  drizzleTransactions,
-  pgTransactions,
+/** Each receives arbitrary objects, and must not match a mock. */
+const OPEN_CHECKS: readonly ((db: Members) => boolean)[] = [
+  isOpenInTypeorm,
+  isOpenInSequelize,
+  isOpenInPrisma,
+  isOpenInMikroOrm,
+  isOpenInKysely,
+  isOpenInKnex,
+  isOpenInDrizzle,
+  isOpenInPg,
 ];
+
+export const isOpenSqlTransaction = (db: Members): boolean => OPEN_CHECKS.some((isOpen) => isOpen(db));
 
 /** @throws LockOptionsError for Prisma 8, or a library that lacks a required private member */
 export function recognize(value: unknown): Client | undefined {

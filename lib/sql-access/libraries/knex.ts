@@ -1,11 +1,9 @@
 import { promisify } from 'node:util';
 import { isObject } from '../../core/options/index.js';
-import { call } from '../../utils/members.js';
-import { wrap } from '../../utils/method-wrappers.js';
+import { call, type Members } from '../../utils/members.js';
 import { has, type Client, type Connections, type UnusableReason } from './common/client.js';
 import { affectedRows, driverRows } from './common/driver-results.js';
 import { copyOf, forMysql2 } from './common/settings.js';
-import type { Transactions } from './common/transactions.js';
 import {
   callbackOf,
   computesSettings,
@@ -80,14 +78,8 @@ function knexConnections(
   };
 }
 
-const isKnex = (db: object): boolean =>
+export const isKnex = (db: object): boolean =>
   typeof db === 'function' && Object.hasOwn(db, 'transactionProvider') && Object.hasOwn(db, 'queryBuilder');
 
-export const knexTransactions: Transactions = {
-  isOpen: (db) => isKnex(db) && db['isTransaction'] === true && call(db, 'isCompleted') === false,
-  follow(db, begins) {
-    if (!isKnex(db)) return false;
-    wrap(db, ['transaction'], begins());
-    return true;
-  },
-};
+export const isOpenInKnex = (db: Members): boolean =>
+  isKnex(db) && db['isTransaction'] === true && call(db, 'isCompleted') === false;

@@ -1,7 +1,5 @@
-import { inherits } from '../../utils/members.js';
-import { derive, withCallback, wrap, type Around } from '../../utils/method-wrappers.js';
+import { inherits, type Members } from '../../utils/members.js';
 import { has, type Client, type SqlDialect, type Statement } from './common/client.js';
-import type { Begins, Transactions } from './common/transactions.js';
 import { callbackOf, hasEnded, hidesSettings, notATransaction } from './common/unusable.js';
 
 /** One query in each dialect, because Kysely does not expose the name of its database. */
@@ -64,34 +62,7 @@ function kyselySchema(db: Kysely): string | undefined {
   }
 }
 
-const isKysely = (db: object): boolean => inherits(db, 'executeQuery', 'withoutPlugins');
+export const isKysely = (db: object): boolean => inherits(db, 'executeQuery', 'withoutPlugins');
 
-export const kyselyTransactions: Transactions = {
-  isOpen: (db) => isKysely(db) && db['isTransaction'] === true && !db['isCommitted'] && !db['isRolledBack'],
-  follow(db, begins) {
-    if (!isKysely(db)) return false;
-    follow(db, begins);
-    return true;
-  },
-};
-
-const COPIES = 'withSchema withPlugin withoutPlugins withTables $extendTables $pickTables $omitTables'.split(' ');
-
-function follow(db: unknown, begins: Begins): void {
-  const followBuilder = (builder: unknown, level?: unknown): void => {
-    const begin = begins(() => level);
-    wrap(builder, ['execute'], begin);
-    derive(builder, ['setIsolationLevel'], (next, [given]) => followBuilder(next, given));
-    derive(builder, ['setAccessMode'], (next) => followBuilder(next, level));
-  };
-  derive(db, ['transaction', 'startTransaction'], (builder) => followBuilder(builder));
-  derive(db, COPIES, (copy) => follow(copy, begins));
-  const onConnection: Around = (method, args) =>
-    method(
-      withCallback(args, (callback, [single]) => {
-        follow(single, begins);
-        return callback();
-      }),
-    );
-  derive(db, ['connection'], (builder) => wrap(builder, ['execute'], onConnection));
-}
+export const isOpenInKysely = (db: Members): boolean =>
+  isKysely(db) && db['isTransaction'] === true && !db['isCommitted'] && !db['isRolledBack'];

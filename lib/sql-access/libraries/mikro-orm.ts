@@ -1,6 +1,5 @@
 import { isObject } from '../../core/options/index.js';
-import { call, inherits } from '../../utils/members.js';
-import { wrap } from '../../utils/method-wrappers.js';
+import { call, inherits, type Members } from '../../utils/members.js';
 import {
   has,
   type Client,
@@ -9,7 +8,6 @@ import {
   type Settings,
   type UnusableReason,
 } from './common/client.js';
-import type { Exit, Transactions } from './common/transactions.js';
 import { callbackOf, computesSettings, OTHER_SQLITE } from './common/unusable.js';
 import { knex } from './knex.js';
 
@@ -82,25 +80,6 @@ function mikroOrm7Connections(em: MikroManager, database: unknown, instead: stri
   return typeof settings['password'] === 'function' ? computesSettings('a function', instead) : { settings };
 }
 
-const isManager = (db: object): boolean => inherits(db, 'isInTransaction', 'transactional');
+export const isMikroManager = (db: object): boolean => inherits(db, 'isInTransaction', 'transactional');
 
-export const mikroOrmTransactions: Transactions = {
-  isOpen: (em) => isManager(em) && call(em, 'isInTransaction') === true,
-  follow(em, begins, replacingExit) {
-    if (!isManager(em)) return false;
-    // Its forks share the connection.
-    const connection = call(em, 'getConnection') as object;
-    // Without `clear`, an event listener would get the emitter's cached entities.
-    const exitTo =
-      (propagation: string, options?: unknown): Exit =>
-      (start) =>
-        call(em, 'isInTransaction')
-          ? call(em, 'transactional', start, { ...(options as object), propagation, clear: true })
-          : start();
-    wrap(connection, ['transactional', 'begin'], begins(undefined, exitTo('not_supported')));
-    wrap(em, ['transactional'], (method, args) =>
-      replacingExit(connection, exitTo('requires_new', args[1]), () => method(args)),
-    );
-    return true;
-  },
-};
+export const isOpenInMikroOrm = (em: Members): boolean => isMikroManager(em) && call(em, 'isInTransaction') === true;

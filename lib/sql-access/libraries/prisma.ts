@@ -2,11 +2,9 @@ import { setImmediate } from 'node:timers/promises';
 import { types } from 'node:util';
 import { LockOptionsError } from '../../core/errors/index.js';
 import { hasMethod } from '../../core/options/index.js';
-import { fieldOf, type Members } from '../../utils/members.js';
-import { wrap } from '../../utils/method-wrappers.js';
+import type { Members } from '../../utils/members.js';
 import { section } from '../../utils/pages.js';
 import { has, type Client, type Statement } from './common/client.js';
-import { isolationLevelIn, type Transactions } from './common/transactions.js';
 import { callbackOf, hidesSettings, notATransaction, unknownVersion } from './common/unusable.js';
 
 const TESTED_VERSION = '7';
@@ -59,21 +57,8 @@ export function refusePrisma8(db: unknown): undefined {
 }
 
 /** A client of Prisma 7 is a Proxy that hides its prototype. */
-const isPrisma7 = (db: object): boolean => types.isProxy(db) && Reflect.get(db, Symbol.toStringTag) === 'PrismaClient';
+export const isPrisma7 = (db: object): boolean =>
+  types.isProxy(db) && Reflect.get(db, Symbol.toStringTag) === 'PrismaClient';
 
-export const prismaTransactions: Transactions = {
-  // Prisma does not reveal whether it has ended.
-  isOpen: (db) => isPrisma7(db) && !hasMethod(db, '$connect'),
-  follow(db, begins) {
-    if (isPrisma7(db)) {
-      const config = db['_engineConfig'] as Members | undefined;
-      const begin = begins(() => isolationLevelIn([config?.['transactionOptions']]));
-      // Extended clients and transactions inherit the wrapper.
-      wrap(db['_originalClient'], ['$transaction'], begin);
-      return true;
-    }
-    const isPrisma8 = ['transaction', 'toSql', 'raw'].every((name) => fieldOf(db, name));
-    if (isPrisma8) wrap(db, ['transaction'], begins());
-    return isPrisma8;
-  },
-};
+/** Prisma does not reveal whether it has ended. */
+export const isOpenInPrisma = (db: Members): boolean => isPrisma7(db) && !hasMethod(db, '$connect');

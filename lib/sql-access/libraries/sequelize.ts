@@ -1,6 +1,5 @@
 import { hasMethod, isObject } from '../../core/options/index.js';
-import { inherits } from '../../utils/members.js';
-import { wrap } from '../../utils/method-wrappers.js';
+import { inherits, type Members } from '../../utils/members.js';
 import {
   has,
   type Client,
@@ -10,7 +9,6 @@ import {
   type UnusableReason,
 } from './common/client.js';
 import { copyOf, forMysql2, pick } from './common/settings.js';
-import { isolationLevelIn, type Transactions } from './common/transactions.js';
 import {
   callbackOf,
   computesSettings,
@@ -111,12 +109,5 @@ function sequelizeConnections(instance: Sequelize, instead: string): Connections
   };
 }
 
-export const sequelizeTransactions: Transactions = {
-  isOpen: (db) => inherits(db, 'afterCommit', 'rollback') && db['finished'] === undefined && isObject(db['sequelize']),
-  follow(db, begins) {
-    if (!inherits(db, 'getQueryInterface', 'authenticate')) return false;
-    const begin = begins(() => isolationLevelIn([db['options']]));
-    wrap(db, ['transaction'], begin);
-    return true;
-  },
-};
+export const isOpenInSequelize = (db: Members): boolean =>
+  inherits(db, 'afterCommit', 'rollback') && db['finished'] === undefined && isObject(db['sequelize']);

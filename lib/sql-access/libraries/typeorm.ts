@@ -1,7 +1,5 @@
 import { inherits, type Members } from '../../utils/members.js';
-import { derive, wrap } from '../../utils/method-wrappers.js';
 import type { Client, Settings, Statement } from './common/client.js';
-import { isolationLevelIn, type Transactions } from './common/transactions.js';
 import { callbackOf, notATransaction, OTHER_SQLITE } from './common/unusable.js';
 
 interface DataSource {
@@ -75,21 +73,7 @@ export function typeorm(db: unknown): Client | undefined {
   };
 }
 
-export const typeormTransactions: Transactions = {
-  isOpen(db) {
-    const runner = inherits(db, 'getRepository', 'withRepository') ? (Object(db['queryRunner']) as Members) : db;
-    return inherits(runner, 'startTransaction', 'rollbackTransaction') && runner['isTransactionActive'] === true;
-  },
-  follow(source, begins) {
-    if (!inherits(source, 'createQueryRunner', 'createEntityManager')) return false;
-    // TypeORM 0.3, whose drivers lack this list, ignores the option.
-    const hasDefault = () => (source['driver'] as Members)['supportedIsolationLevels'] !== undefined;
-    const begin = begins(() => (hasDefault() ? isolationLevelIn([source['options']]) : undefined));
-    // `dataSource.transaction()` and typeorm-transactional both call the method of the manager.
-    const followManager = (manager: unknown): void => wrap(manager, ['transaction'], begin);
-    followManager(source['manager']);
-    derive(source, ['createEntityManager'], followManager);
-    derive(source, ['createQueryRunner'], (runner) => wrap(runner, ['startTransaction'], begin));
-    return true;
-  },
-};
+export function isOpenInTypeorm(db: Members): boolean {
+  const runner = inherits(db, 'getRepository', 'withRepository') ? (Object(db['queryRunner']) as Members) : db;
+  return inherits(runner, 'startTransaction', 'rollbackTransaction') && runner['isTransactionActive'] === true;
+}

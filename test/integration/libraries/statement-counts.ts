@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
-import { watchDrivers } from '../../../lib/nest/transactions/watch-drivers.js';
+import { watchDrivers } from '../../../lib/instrumentation/index.js';
 import { lockInTransaction, onceInTransaction, type SqlClient } from '../../../lib/transaction/index.js';
 import { onMysql } from '../../../tools/servers/mysql-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';

@@ -1,18 +1,16 @@
 import { Inject, Module, type OnApplicationShutdown } from '@nestjs/common';
 import { DiscoveryModule, DiscoveryService, MetadataScanner } from '@nestjs/core';
-import { escapingLogger } from '../../core/escaping-logger.js';
-import { hasMembers, unlessItThrows, type Members } from '../../utils/members.js';
-import { followEventPatterns, followEvents } from '../events/follow-events.js';
-import { LockLifecycleModule, Startup } from '../lifecycle.module.js';
-import { followTransactions } from './follow-transactions.js';
-import { followPostgresJs } from './postgres-js.js';
-import { watchDrivers, watchedDrivers } from './watch-drivers.js';
+import { escapingLogger } from '../core/escaping-logger.js';
+import { followPostgresJs, followProvider, watchDrivers, watchedDrivers } from '../instrumentation/index.js';
+import { hasMembers, unlessItThrows, type Members } from '../utils/members.js';
+import { followEventPatterns } from './events/event-patterns.js';
+import { LockLifecycleModule, Startup } from './lifecycle.module.js';
 
 const logger = escapingLogger('LockModule');
 
 /** Follows the transactions and the events of an application. */
 @Module({ imports: [DiscoveryModule, LockLifecycleModule] })
-export class LockTransactionsModule implements OnApplicationShutdown {
+export class LockInstrumentationModule implements OnApplicationShutdown {
   private stopFollowing: (() => void) | undefined;
 
   constructor(
@@ -48,9 +46,7 @@ function followProviders(discovery: DiscoveryService): void {
   for (const provider of [...discovery.getProviders(), ...discovery.getControllers()]) {
     const follow = (): void => {
       const instance: unknown = provider.instance;
-      if (!hasMembers(instance)) return;
-      followEvents(instance);
-      followTransactions(instance);
+      if (hasMembers(instance)) followProvider(instance);
     };
     unlessItThrows(follow);
     // No lifecycle hook runs in a testing module that is only compiled.

@@ -4,8 +4,9 @@ import { enclosingTransactions } from '../../core/engine/transactions/transactio
 import { transactionOf } from '../../sql-access/executor.js';
 import { readText } from '../../sql-access/results.js';
 import { unlessItThrows } from '../../utils/members.js';
-import { isOpenTransaction } from './libraries.js';
-import { currentOwner, driverTransactionsOf, type DriverTransaction } from './watched-connection.js';
+import { isOpenTransaction } from './open-transaction.js';
+import { currentOwner } from './owner.js';
+import { driverTransactionsOf, type DriverTransaction } from './watched-connection.js';
 
 /** The statement may be queued behind a stream of rows, which only the caller can end. */
 const QUERY_TIMEOUT_MS = 2_000;

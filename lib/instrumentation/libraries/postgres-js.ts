@@ -1,7 +1,7 @@
 // postgres.js runs the callback of each transaction in a diagnostics channel, so none of its instances is wrapped.
 import { tracingChannel } from 'node:diagnostics_channel';
 import { Transaction, TransactionScope } from '../../core/engine/transactions/transaction.js';
-import { stepOf } from '../../sql-access/libraries/common/driver.js';
+import { stepOf } from '../transactions/driver.js';
 
 const { start, asyncStart } = tracingChannel<{ readonly mode: string }, unknown>('postgres:transaction');
 const queries = tracingChannel('postgres:query').start;

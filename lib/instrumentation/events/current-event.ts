@@ -4,9 +4,11 @@ import { startingTransactions, TransactionScope } from '../../core/engine/transa
 import { LockShutdownError } from '../../core/errors/index.js';
 import { optionError } from '../../core/options/index.js';
 import { EVENT_WAIT_MS } from '../../core/runtime/lock-runtime.js';
-import type { Exit } from '../../sql-access/libraries/common/transactions.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import { onAbort } from '../../utils/cancellation.js';
+
+/** Runs an event listener outside a transaction that has ended, but is still in its library's async context. */
+export type Exit = (call: () => Promise<unknown>) => unknown;
 
 /** The event whose listener has called the running code. */
 interface CurrentEvent {

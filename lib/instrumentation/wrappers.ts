@@ -1,6 +1,6 @@
 // Wraps the methods of one object, without changing its class.
 import { types } from 'node:util';
-import { fieldOf, hasMembers } from './members.js';
+import { fieldOf, hasMembers } from '../utils/members.js';
 
 export type Args = readonly unknown[];
 /** Runs in place of a method. `method` calls the original, on the same `self`. */

@@ -1,5 +1,5 @@
-import { withCurrentValues } from '../../../utils/async-context.js';
-import type { Args } from '../../../utils/method-wrappers.js';
+import { withCurrentValues } from '../../utils/async-context.js';
+import type { Args } from '../wrappers.js';
 
 /** What a statement does to its transaction. Only `work` can read, write or take a snapshot. */
 export interface Step {

@@ -1,16 +1,15 @@
-import { WORK, type Admit, type Driver } from '../../sql-access/libraries/common/driver.js';
-import type { Begins, Exit, Transactions } from '../../sql-access/libraries/common/transactions.js';
 import { call, inherits, prototypeWith, type Members } from '../../utils/members.js';
-import { derive, wrap } from '../../utils/method-wrappers.js';
+import type { Exit } from '../events/current-event.js';
+import { WORK, type Admit, type Driver } from '../transactions/driver.js';
+import { aroundBegin } from '../transactions/follow-begin.js';
+import { derive, wrap } from '../wrappers.js';
 
-export const mongodbTransactions: Transactions = {
-  isOpen: (session) => inherits(session, 'inTransaction', 'endSession') && call(session, 'inTransaction') === true,
-  follow(db, begins) {
-    if (!inherits(db, 'startSession', 'useDb') && !inherits(db, 'startSession', 'withSession')) return false;
-    follow(db, begins);
-    return true;
-  },
-};
+/** Follows a `MongoClient`, or a Mongoose connection, whose `transaction()` also starts a session. */
+export function followMongodb(db: Members): boolean {
+  if (!inherits(db, 'startSession', 'useDb') && !inherits(db, 'startSession', 'withSession')) return false;
+  follow(db);
+  return true;
+}
 
 interface Mongoose {
   readonly base?: {
@@ -21,15 +20,14 @@ interface Mongoose {
   };
 }
 
-/** Follows a `MongoClient`, or a Mongoose connection, whose `transaction()` also starts a session. */
-function follow(connection: unknown, begins: Begins): void {
+function follow(connection: unknown): void {
   // With the option `transactionAsyncLocalStorage`, Mongoose keeps the session in the async context.
   const exit: Exit = (start) => {
     const storage = (connection as Mongoose).base?.transactionAsyncLocalStorage;
     return storage?.getStore()?.session.inTransaction() === false ? storage.run(undefined, start) : start();
   };
-  derive(connection, ['startSession'], (session) => wrap(session, ['withTransaction'], begins(undefined, exit)));
-  derive(connection, ['useDb', 'getClient'], (other) => follow(other, begins));
+  derive(connection, ['startSession'], (session) => wrap(session, ['withTransaction'], aroundBegin(undefined, exit)));
+  derive(connection, ['useDb', 'getClient'], follow);
 }
 
 export const mongodbDriver: Driver = {

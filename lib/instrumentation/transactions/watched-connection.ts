@@ -1,8 +1,8 @@
-import { Transaction, TransactionScope } from '../../core/engine/transactions/transaction.js';
+import { Transaction } from '../../core/engine/transactions/transaction.js';
 import { optionError } from '../../core/options/index.js';
-import type { DriverConnection, Step } from '../../sql-access/libraries/common/driver.js';
 import { nextMoment } from '../../utils/moment.js';
-import { CurrentRequest } from '../interceptors/current-request.js';
+import type { DriverConnection, Step } from './driver.js';
+import { currentOwner } from './owner.js';
 import { LEFT_OPEN, OLD_SNAPSHOT } from './refusals.js';
 import { WatchedCall } from './watched-call.js';
 
@@ -22,12 +22,6 @@ export interface DriverTransaction {
 }
 
 const connectionsOfOwner = new WeakMap<object, Set<WatchedConnection>>();
-
-/**
- * A transaction's owner is the `Transaction` in which it begins, or else the context of the interceptor that begins it.
- */
-export const currentOwner = (): object | undefined =>
-  TransactionScope.current()?.transaction ?? CurrentRequest.get()?.context;
 
 export const connectionsOf = (owner: object | undefined): WatchedConnection[] => [
   ...((owner && connectionsOfOwner.get(owner)) ?? []),

@@ -7,7 +7,7 @@ import type { LockOptionsError } from '../../core/errors/index.js';
 import { optionError } from '../../core/options/index.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import { nextMoment } from '../../utils/moment.js';
-import type { CurrentRequest } from '../interceptors/current-request.js';
+import type { InterceptedRequest } from './owner.js';
 import { RECORD_IN_TRANSACTION, USED_UNFOLLOWED } from './refusals.js';
 
 const calls = new AsyncContext<WatchedCall>('call');
@@ -16,7 +16,7 @@ interface WatchedCallOptions {
   readonly kind: 'lock' | 'record';
   readonly callSite: string;
   /** Set for a handler, whose lock or record outlasts the transactions of its interceptors. */
-  readonly handler: CurrentRequest | undefined;
+  readonly handler: InterceptedRequest | undefined;
   /** The transactions of drivers whose snapshot is older than its lock. */
   readonly stale?: ReadonlySet<object> | undefined;
   /** Called for each statement in a followed transaction. */

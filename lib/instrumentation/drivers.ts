@@ -1,10 +1,10 @@
-import { bindCallback, type Admit, type DriverConnection } from '../../sql-access/libraries/common/driver.js';
-import { mysql2Driver } from '../../sql-access/libraries/mysql2.js';
-import { pgDriver } from '../../sql-access/libraries/pg.js';
-import { prototypeWith } from '../../utils/members.js';
-import { wrap } from '../../utils/method-wrappers.js';
-import { mongodbDriver } from './mongodb.js';
-import { WatchedConnection } from './watched-connection.js';
+import { prototypeWith } from '../utils/members.js';
+import { mongodbDriver } from './libraries/mongodb.js';
+import { mysql2Driver } from './libraries/mysql2.js';
+import { pgDriver } from './libraries/pg.js';
+import { bindCallback, type Admit, type DriverConnection } from './transactions/driver.js';
+import { WatchedConnection } from './transactions/watched-connection.js';
+import { wrap } from './wrappers.js';
 
 const DRIVERS = [pgDriver, mysql2Driver, mongodbDriver];
 
