@@ -13,7 +13,7 @@ import {
   interrupted,
   unavailable,
 } from './transaction-errors.js';
-import { TransactionLock, type Extras, type TransactionLockDialect } from './transaction-lock.js';
+import { TransactionLock, type PiggybackedWork, type TransactionLockDialect } from './transaction-lock.js';
 import {
   readTransactionOptions,
   type TransactionLockOptions,
@@ -77,9 +77,9 @@ export function lockInSession(
   session: TransactionExecutor,
   keys: readonly string[],
   settings: TransactionLockSettings,
-  extras?: Extras,
+  piggybacked?: PiggybackedWork,
 ): Promise<bigint | undefined> {
-  const lock = new TransactionLock(session, keys, settings, extras);
+  const lock = new TransactionLock(session, keys, settings, piggybacked);
   return runQueued(lock, (dialect) => acquire(lock, dialect));
 }
 

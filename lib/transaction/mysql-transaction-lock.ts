@@ -63,7 +63,7 @@ export const mysqlTransactionLock: TransactionLockDialect = {
       if (!watchedPools.has(lock.session.origin)) await proof.ensure();
       [session, proof.seen] = await sendMarked((mark) => readSession(lock, mark));
       if (proof.seen) watchedPools.add(lock.session.origin);
-      const { onIdentified } = lock.extras;
+      const { onIdentified } = lock.piggybacked;
       if (onIdentified && !(await onIdentified(proof.seen?.id ?? (await this.identify(lock))))) return undefined;
       await proof.ensure();
       await checkTables(lock, session);

@@ -12,7 +12,7 @@ import type { Row } from '../sql-access/tables/declaration.js';
 import { identifyTransaction, lockInSession } from './lock-in-transaction.js';
 import { watchedPools } from './mysql-transaction-lock.js';
 import { ABORTED_TRANSACTION, ended, LockTransactionError, notInTransaction } from './transaction-errors.js';
-import { rowsOf, type Extras } from './transaction-lock.js';
+import { rowsOf, type PiggybackedWork } from './transaction-lock.js';
 import type { TransactionLockSettings } from './transaction-options.js';
 
 export const CALL_SITE = 'onceInTransaction()';
@@ -47,7 +47,7 @@ interface RecordStatements {
     session: TransactionExecutor,
     settings: TransactionLockSettings,
     request: TableSettings,
-    early?: Pick<Extras, 'onIdentified'> & { readonly goesOn: Promise<boolean> },
+    early?: Pick<PiggybackedWork, 'onIdentified'> & { readonly goesOn: Promise<boolean> },
   ) => Promise<string | undefined>;
   readonly write: (table: string, id: string, result: string, ms: number) => string;
 }

@@ -49,7 +49,7 @@ export const postgresTransactionLock: TransactionLockDialect = {
   async acquire(lock: TransactionLock, name: string): Promise<bigint | undefined> {
     await lock.checkTables((table) => checkTable(lock, table));
     const [setting, request] = [`nestjs_distributed_lock.${name}`, (lastRequest += 1)];
-    const { onIdentified, runLast } = lock.extras;
+    const { onIdentified, runLast } = lock.piggybacked;
     const wait = Math.max(0, Math.ceil(lock.remaining));
     const { isHeld, id } = await attempt(lock, setting, request, wait);
     if (onIdentified && !(await onIdentified(readText(id, 'id')))) return undefined;
@@ -87,7 +87,7 @@ function checkTable(lock: TransactionLock, name: string): Promise<boolean> {
  * for the block in `setting`.
  */
 async function attempt(lock: TransactionLock, setting: string, request: number, wait: number) {
-  const { key, settings, extras } = lock;
+  const { key, settings, piggybacked } = lock;
   const { mode, fencing, ignoreSnapshot, callSite } = settings;
   const keys = lock.keys.map((each) =>
     mode === 'row'
@@ -110,7 +110,7 @@ async function attempt(lock: TransactionLock, setting: string, request: number, 
       `SELECT CASE WHEN ${IS_READ_ONLY} THEN 'demoted'
          WHEN ${!ignoreSnapshot} AND ${LEVEL} NOT LIKE 'read %' THEN ${LEVEL}
          WHEN ${needsBlock} THEN 'block' ELSE 'held' END AS state,
-       left(set_config('${setting}', '${json}', true), 0) AS request, ${extras.onIdentified ? IDENTITY : "''"} AS id`,
+       left(set_config('${setting}', '${json}', true), 0) AS request, ${piggybacked.onIdentified ? IDENTITY : "''"} AS id`,
     )
     .catch((error: unknown) => {
       throw (serverError(error).state === UNDEFINED_OBJECT && explainLanguage(error, lock)) || error;

@@ -27,7 +27,7 @@ export interface TransactionLockDialect {
 }
 
 /** What a call does besides locking, at no further round trip. */
-export interface Extras {
+export interface PiggybackedWork {
   /** Receives the transaction's identifier after the first statement. `false` ends the call there, without its lock. */
   readonly onIdentified?: ((transaction: string) => Promise<boolean>) | undefined;
   /**
@@ -64,7 +64,7 @@ export class TransactionLock {
     readonly session: TransactionExecutor,
     readonly keys: readonly string[],
     readonly settings: TransactionLockSettings,
-    readonly extras: Extras = {},
+    readonly piggybacked: PiggybackedWork = {},
   ) {
     this.key = (keys.length > 1 ? [keys[0], keys.at(-1)] : keys).join(' … ');
     this.#queue = queues.getOrInsertComputed(session.connection, () => ({ count: 0, settled: Promise.resolve() }));

@@ -8,7 +8,7 @@ import { AsyncContext } from '../../utils/async-context.js';
 import { onAbort } from '../../utils/cancellation.js';
 
 /** Runs an event listener outside a transaction that has ended, but is still in its library's async context. */
-export type Exit = (call: () => Promise<unknown>) => unknown;
+export type LeaveTransaction = (call: () => Promise<unknown>) => unknown;
 
 /** The event whose listener has called the running code. */
 interface CurrentEvent {
@@ -16,8 +16,8 @@ interface CurrentEvent {
   readonly isAwaitable: boolean;
   /** Resolves when all transactions have ended in which this event, or one that caused it, was sent. */
   readonly sendersEnded: Promise<void> | undefined;
-  /** The exits from the senders' transactions, by the instance of their library. */
-  readonly exits: ReadonlyMap<object, Exit>;
+  /** How to leave the senders' transactions, by the instance of their library. */
+  readonly waysToLeave: ReadonlyMap<object, LeaveTransaction>;
 }
 
 /** How long a call in its own transaction waits for the sender. It then starts, but cannot get the sender's keys. */
@@ -26,21 +26,21 @@ const WAIT_IN_TRANSACTION_MS = 5_000;
 const SENDER_HANGS =
   'it handles an event, and the transaction that has sent it is still open after 5 minutes. If the sender waits for this call, send the event with emitAsync()';
 
-const NO_SENDER = { sendersEnded: undefined, exits: new Map() };
+const NO_SENDER = { sendersEnded: undefined, waysToLeave: new Map() };
 const events = new AsyncContext<CurrentEvent>();
-/** The exits from the running code's own transactions. */
-const ownExits = new AsyncContext<CurrentEvent['exits']>('call');
+/** How to leave the running code's own transactions. */
+const ownWaysToLeave = new AsyncContext<CurrentEvent['waysToLeave']>('call');
 
 export const currentEvent = (): CurrentEvent | undefined => events.get();
 
 /** Runs listeners that the sender cannot await, outside its transaction and its locks. */
 export function runDetached<T>(listeners: () => T): T {
-  const { sendersEnded, exits } = events.get() ?? NO_SENDER;
+  const { sendersEnded, waysToLeave } = events.get() ?? NO_SENDER;
   const ends = startingTransactions().map(({ ended }) => ended);
   const event = {
     isAwaitable: false,
     sendersEnded: ends.length === 0 ? sendersEnded : Promise.all([sendersEnded, ...ends]).then(() => undefined),
-    exits: new Map([...exits, ...(ownExits.get() ?? [])]),
+    waysToLeave: new Map([...waysToLeave, ...(ownWaysToLeave.get() ?? [])]),
   };
   return events.runAsOwnCall(event, listeners);
 }
@@ -51,16 +51,16 @@ export function runAttached<T>(isAwaitable: boolean, listeners: () => T): T {
 }
 
 /** Runs code that begins a transaction of `library`, which replaces any that a listener has inherited. */
-export function runWithOwnExit<T>(library: object, exit: Exit, begin: () => T): T {
-  const run = (): T => ownExits.run(new Map(ownExits.get()).set(library, exit), begin);
-  return replacingExit(library, (call) => call(), run);
+export function runInOwnTransaction<T>(library: object, leave: LeaveTransaction, begin: () => T): T {
+  const run = (): T => ownWaysToLeave.run(new Map(ownWaysToLeave.get()).set(library, leave), begin);
+  return leavingWith(library, (call) => call(), run);
 }
 
-/** Replaces the exit from an inherited transaction of `library`, if there is one, while `run` runs. */
-export function replacingExit<T>(library: object, exit: Exit, run: () => T): T {
+/** Changes how a listener leaves an inherited transaction of `library`, if there is one, while `run` runs. */
+export function leavingWith<T>(library: object, leave: LeaveTransaction, run: () => T): T {
   const event = events.get();
-  if (!event?.exits.has(library) || ownExits.get()?.has(library)) return run();
-  return events.run({ ...event, exits: new Map(event.exits).set(library, exit) }, run);
+  if (!event?.waysToLeave.has(library) || ownWaysToLeave.get()?.has(library)) return run();
+  return events.run({ ...event, waysToLeave: new Map(event.waysToLeave).set(library, leave) }, run);
 }
 
 interface DeferredCall {
@@ -93,7 +93,9 @@ export async function afterSenders<T>(deferred: DeferredCall, start: () => Promi
       timer.cancel();
       stopListening?.();
     });
-    const call = event.exits.values().reduce<() => Promise<T>>((inner, exit) => () => exit(inner) as Promise<T>, start);
+    const call = event.waysToLeave
+      .values()
+      .reduce<() => Promise<T>>((inner, leave) => () => leave(inner) as Promise<T>, start);
     return await events.run({ ...event, ...NO_SENDER }, call);
   } finally {
     activities.delete(activity);

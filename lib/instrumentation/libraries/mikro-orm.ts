@@ -1,6 +1,6 @@
 import { isMikroManager } from '../../sql-access/libraries/mikro-orm.js';
 import { call, type Members } from '../../utils/members.js';
-import { replacingExit, type Exit } from '../events/current-event.js';
+import { leavingWith, type LeaveTransaction } from '../events/current-event.js';
 import { aroundBegin } from '../transactions/follow-begin.js';
 import { wrap } from '../wrappers.js';
 
@@ -9,15 +9,15 @@ export function followMikroOrm(em: Members): boolean {
   // Its forks share the connection.
   const connection = call(em, 'getConnection') as object;
   // Without `clear`, an event listener would get the emitter's cached entities.
-  const exitTo =
-    (propagation: string, options?: unknown): Exit =>
+  const leaveTo =
+    (propagation: string, options?: unknown): LeaveTransaction =>
     (start) =>
       call(em, 'isInTransaction')
         ? call(em, 'transactional', start, { ...(options as object), propagation, clear: true })
         : start();
-  wrap(connection, ['transactional', 'begin'], aroundBegin(undefined, exitTo('not_supported')));
+  wrap(connection, ['transactional', 'begin'], aroundBegin(undefined, leaveTo('not_supported')));
   wrap(em, ['transactional'], (method, args) =>
-    replacingExit(connection, exitTo('requires_new', args[1]), () => method(args)),
+    leavingWith(connection, leaveTo('requires_new', args[1]), () => method(args)),
   );
   return true;
 }

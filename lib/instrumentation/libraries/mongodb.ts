@@ -1,5 +1,5 @@
 import { call, inherits, prototypeWith, type Members } from '../../utils/members.js';
-import type { Exit } from '../events/current-event.js';
+import type { LeaveTransaction } from '../events/current-event.js';
 import { WORK, type Admit, type Driver } from '../transactions/driver.js';
 import { aroundBegin } from '../transactions/follow-begin.js';
 import { derive, wrap } from '../wrappers.js';
@@ -22,11 +22,11 @@ interface Mongoose {
 
 function follow(connection: unknown): void {
   // With the option `transactionAsyncLocalStorage`, Mongoose keeps the session in the async context.
-  const exit: Exit = (start) => {
+  const leave: LeaveTransaction = (start) => {
     const storage = (connection as Mongoose).base?.transactionAsyncLocalStorage;
     return storage?.getStore()?.session.inTransaction() === false ? storage.run(undefined, start) : start();
   };
-  derive(connection, ['startSession'], (session) => wrap(session, ['withTransaction'], aroundBegin(undefined, exit)));
+  derive(connection, ['startSession'], (session) => wrap(session, ['withTransaction'], aroundBegin(undefined, leave)));
   derive(connection, ['useDb', 'getClient'], follow);
 }
 

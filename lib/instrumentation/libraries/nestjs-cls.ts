@@ -1,7 +1,7 @@
 import { TransactionScope } from '../../core/engine/transactions/transaction.js';
 import { isObject } from '../../core/options/index.js';
 import { call, inherits, type Members } from '../../utils/members.js';
-import { replacingExit, runWithOwnExit, type Exit } from '../events/current-event.js';
+import { leavingWith, runInOwnTransaction, type LeaveTransaction } from '../events/current-event.js';
 import { runAsTransaction } from '../transactions/follow-begin.js';
 import { wrap } from '../wrappers.js';
 
@@ -9,16 +9,17 @@ import { wrap } from '../wrappers.js';
 export function followNestjsCls(host: Members): boolean {
   if (!inherits(host, 'withTransaction', 'withoutTransaction', 'isTransactionActive')) return false;
   const isActive = (): boolean => call(host, 'isTransactionActive') === true;
-  const exit: Exit = (start) => call(host, 'withoutTransaction', start);
+  const leave: LeaveTransaction = (start) => call(host, 'withoutTransaction', start);
   wrap(host, ['withTransaction'], (method, args) => {
     const propagation = typeof args[0] === 'string' ? args[0] : 'REQUIRED';
     const needsOne = ['REQUIRED', 'NESTED'].includes(propagation);
     if (propagation === 'REQUIRES_NEW' || (needsOne && !isActive()))
-      return runWithOwnExit(host, exit, () => runAsTransaction(method, args));
+      return runInOwnTransaction(host, leave, () => runAsTransaction(method, args));
     if (!needsOne && propagation !== 'MANDATORY') return method(args);
     // A listener has joined its sender's transaction. A call that outlasts that needs a new one.
-    const again: Exit = (start) => call(host, 'withTransaction', 'REQUIRES_NEW', args.find(isObject) ?? {}, start);
-    return replacingExit(host, again, () => method(args));
+    const again: LeaveTransaction = (start) =>
+      call(host, 'withTransaction', 'REQUIRES_NEW', args.find(isObject) ?? {}, start);
+    return leavingWith(host, again, () => method(args));
   });
   // Its callback does not see the writes of the enclosing transaction, so it counts as another one.
   wrap(host, ['withoutTransaction'], (method, args) =>

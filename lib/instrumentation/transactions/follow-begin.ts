@@ -3,7 +3,7 @@
 import { Transaction } from '../../core/engine/transactions/transaction.js';
 import { isObject } from '../../core/options/index.js';
 import { isThenable } from '../../utils/thenable.js';
-import { runWithOwnExit, type Exit } from '../events/current-event.js';
+import { runInOwnTransaction, type LeaveTransaction } from '../events/current-event.js';
 import { withCallback, type Args, type Around } from '../wrappers.js';
 import { expectBegin } from './isolation.js';
 import { isOpenTransaction } from './open-transaction.js';
@@ -16,9 +16,9 @@ export function isolationLevelIn(options: Args): unknown {
  * Returns the wrapper for a method that begins a transaction. Without a callback, the application commits by itself,
  * and only `keepLocks()` can keep its locks.
  *
- * @param exit for a library that keeps its transaction in the async context. The method's `this` identifies it
+ * @param leave for a library that keeps its transaction in the async context. The method's `this` identifies it
  */
-export function aroundBegin(defaultLevel?: () => unknown, exit?: Exit): Around {
+export function aroundBegin(defaultLevel?: () => unknown, leave?: LeaveTransaction): Around {
   return (method, args, self) => {
     const options = args.find(isObject);
     // A savepoint is part of its transaction, which Sequelize and MikroORM name in an option.
@@ -26,7 +26,7 @@ export function aroundBegin(defaultLevel?: () => unknown, exit?: Exit): Around {
     const level = args.find((arg) => typeof arg === 'string') ?? isolationLevelIn(args) ?? defaultLevel?.();
     if (args.some((arg) => typeof arg === 'function')) {
       const run = (): unknown => runAsTransaction(method, args, level);
-      return exit ? runWithOwnExit(self as object, exit, run) : run();
+      return leave ? runInOwnTransaction(self as object, leave, run) : run();
     }
     const noteBegin = expectBegin(level);
     const begun = method(args);

@@ -21,14 +21,15 @@ const LEVELS = {
   },
 };
 
-export interface Begin {
+/** A transaction, as its ORM shows it. */
+export interface LibraryTransaction {
   readonly tx: unknown;
   /** The level that its library has set. Otherwise, the server is asked once. */
   level?: unknown;
 }
 
 /** By their owner: see {@link currentOwner}. */
-const begins = new WeakMap<object, Begin>();
+const libraryTransactions = new WeakMap<object, LibraryTransaction>();
 
 /** Returns a function that records the transaction that is about to begin, if a lock can be in it. */
 export function expectBegin(level: unknown): ((tx: unknown) => void) | undefined {
@@ -36,12 +37,13 @@ export function expectBegin(level: unknown): ((tx: unknown) => void) | undefined
   if (owner === undefined) return undefined;
   // keepLocks() can have several transactions in sequence.
   return (tx) => {
-    if (openBeginOf(owner) === undefined && isOpenTransaction(tx)) begins.set(owner, { tx, level });
+    if (libraryTransactionOf(owner) === undefined && isOpenTransaction(tx))
+      libraryTransactions.set(owner, { tx, level });
   };
 }
 
-export function openBeginOf(owner: object): Begin | undefined {
-  const begin = begins.get(owner);
+export function libraryTransactionOf(owner: object): LibraryTransaction | undefined {
+  const begin = libraryTransactions.get(owner);
   return isOpenTransaction(begin?.tx) ? begin : undefined;
 }
 
@@ -51,10 +53,10 @@ export function openBeginOf(owner: object): Begin | undefined {
  *
  * @param fallback returns that transaction if no library has reported one
  */
-export async function hasUnsafeLevel(fallback: () => Promise<Begin | undefined>): Promise<boolean> {
-  const owner = enclosingTransactions().find((each) => each.isolationLevel ?? openBeginOf(each));
+export async function hasUnsafeLevel(fallback: () => Promise<LibraryTransaction | undefined>): Promise<boolean> {
+  const owner = enclosingTransactions().find((each) => each.isolationLevel ?? libraryTransactionOf(each));
   const watched = driverTransactionsOf(owner ?? currentOwner());
-  const begin = owner ? openBeginOf(owner) : await fallback();
+  const begin = owner ? libraryTransactionOf(owner) : await fallback();
   // The library may be on a database that the package does not know.
   const dialect = begin ? unlessItThrows(() => transactionOf(begin.tx, 'a lock').dialect) : 'postgres';
   if (dialect === undefined || dialect === 'sqlite') return false;
@@ -69,7 +71,7 @@ export async function keepsSnapshot(transaction: DriverTransaction): Promise<boo
   return dialect === 'mongodb' || hasOneSnapshot(await levelOf(transaction), dialect === 'postgres');
 }
 
-function levelOf(begin: Begin): unknown {
+function levelOf(begin: LibraryTransaction): unknown {
   if (begin.level) return begin.level;
   const session = unlessItThrows(() => transactionOf(begin.tx, 'a lock'));
   if (session === undefined || session.dialect === 'sqlite') return undefined;

@@ -3,7 +3,11 @@ import { limitOf } from '../../core/engine/calls/lock-request.js';
 import { enclosingTransactions, TransactionScope } from '../../core/engine/transactions/transaction.js';
 import { isObject, optionError, type LockOptions } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
-import { hasUnsafeLevel, openBeginOf, type Begin } from '../../instrumentation/transactions/isolation.js';
+import {
+  hasUnsafeLevel,
+  libraryTransactionOf,
+  type LibraryTransaction,
+} from '../../instrumentation/transactions/isolation.js';
 import { isOpenTransaction } from '../../instrumentation/transactions/open-transaction.js';
 import { PASSED_UNFOLLOWED, RECORD_IN_TRANSACTION, UNSAFE_LEVEL } from '../../instrumentation/transactions/refusals.js';
 import { executorOf } from '../../sql-access/executor.js';
@@ -29,7 +33,7 @@ export interface LockUse {
 export function checkLock(runtime: LockRuntime, use: LockUse): Promise<void> | undefined {
   const { keys, callSite, args = [], handler } = use;
   const isFollowed = TransactionScope.current() !== undefined;
-  const intercepted = handler && openBeginOf(handler.context);
+  const intercepted = handler && libraryTransactionOf(handler.context);
   const passed = transactionsIn(args);
   if (!isFollowed && intercepted === undefined && passed.length === 0) return undefined;
   const options = runtime.resolve(use.options, callSite);
@@ -72,7 +76,7 @@ function transactionsIn(args: readonly unknown[]): object[] {
 }
 
 /** A connection of mysql2 does not keep its state, but each reply of the server has it. */
-async function firstOpen(candidates: readonly object[]): Promise<Begin | undefined> {
+async function firstOpen(candidates: readonly object[]): Promise<LibraryTransaction | undefined> {
   for (const tx of candidates) {
     if (!isMysqlConnection(tx)) return { tx };
     const reply = await unlessItThrows(() => executorOf(tx, 'a lock'))?.query('DO 0');
