@@ -99,7 +99,7 @@ export default {
       name: 'only-instrumentation-wraps',
       severity: 'error',
       from: { path: '^lib/', pathNot: lib('instrumentation', ...WRAPPERS_OF_NEST) },
-      to: { path: lib('instrumentation/wrappers', 'instrumentation/libraries') },
+      to: { path: lib('instrumentation/(wrappers|changes|libraries)') },
     },
     layer('nest-knows-no-feature', lib('nest'), ['utils', 'core', 'sql-access', 'instrumentation', 'nest']),
     ...JOBS.map((name, index) =>

@@ -10,8 +10,11 @@ import { Shutdown } from './nest/shutdown.js';
 const CALL_SITE = 'createLockService()';
 const loggerRule = rules.having<LoggerService>('false, or a logger such as console', 'log', 'warn', 'error');
 
-/** The options of {@link createLockService}: those of `LockModule.forRoot()`, except for `abortOnDisconnect`. */
-export interface StandaloneLockOptions extends Omit<LockModuleOptions, 'abortOnDisconnect'> {
+/**
+ * The options of {@link createLockService}: those of `LockModule.forRoot()`, except for `abortOnDisconnect` and
+ * `instrument`. It wraps no driver or ORM.
+ */
+export interface StandaloneLockOptions extends Omit<LockModuleOptions, 'abortOnDisconnect' | 'instrument'> {
   /** The logger for lost locks, outages and store warnings, or `false` for none. Default: Nest's `Logger`. */
   readonly logger?: LoggerService | false;
 }
@@ -36,7 +39,7 @@ export async function createLockService(options: StandaloneLockOptions): Promise
   const { logger: given, ...moduleOptions } = options;
   const logger =
     given !== false && escapingLogger(given === undefined ? 'LockService' : loggerRule(given, 'logger', CALL_SITE));
-  const resolved = resolveModuleOptions(moduleOptions, CALL_SITE);
+  const resolved = resolveModuleOptions({ ...moduleOptions, instrument: false }, CALL_SITE);
   const runtime = await startRuntime(resolved, logger);
   const shutdown = new Shutdown(logger);
   shutdown.join(participantOf(runtime, resolved, logger, CALL_SITE));

@@ -17,7 +17,7 @@ import {
 import { participantOf, startRuntime } from './lock-startup.js';
 import { LockService } from './lock.service.js';
 import { InterceptorBinder, LockInterceptorBindingModule } from './nest/discovery/interceptor-binding.module.js';
-import { LockInstrumentationModule } from './nest/instrumentation.module.js';
+import { Instrumenter, LockInstrumentationModule } from './nest/instrumentation.module.js';
 import { LockInterceptor } from './nest/interceptors/lock.interceptor.js';
 import { LazyModules } from './nest/leaders/lazy-modules.js';
 import { LeaderElections } from './nest/leaders/leader-elections.js';
@@ -69,7 +69,15 @@ function configuredProviders(): Provider[] {
     {
       provide: LockRuntime,
       // LazyModules can refuse the module, and must do so before a store is open.
-      inject: [LOCK_MODULE_OPTIONS, LockRuntimeRef, Shutdown, InterceptorBinder, InstanceStatus, LazyModules],
+      inject: [
+        LOCK_MODULE_OPTIONS,
+        LockRuntimeRef,
+        Shutdown,
+        InterceptorBinder,
+        InstanceStatus,
+        Instrumenter,
+        LazyModules,
+      ],
       useFactory: (...args: Parameters<typeof start>) => args[1].start(() => start(...args)),
     },
     {
@@ -92,10 +100,12 @@ async function start(
   shutdown: Shutdown,
   binder: InterceptorBinder,
   status: InstanceStatus,
+  instrumenter: Instrumenter,
 ): Promise<LockRuntime> {
   const options = resolveModuleOptions(given);
   ref.abortOnDisconnect = options.abortOnDisconnect;
   if (options.abortOnDisconnect) binder.enableAbortOnDisconnect();
+  if (options.instrument) ref.onClose = instrumenter.install();
   const runtime = await startRuntime(options, logger);
   JobRunner.of(runtime).headStart.state = () => status.state;
   if (!options.independent && options.defaults.enabled) ref.sharedStores = storesByName(runtime);

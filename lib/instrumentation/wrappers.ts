@@ -1,6 +1,7 @@
 // Wraps the methods of one object, without changing its class.
 import { types } from 'node:util';
 import { fieldOf, hasMembers } from '../utils/members.js';
+import { Changes } from './changes.js';
 
 export type Args = readonly unknown[];
 /** Runs in place of a method. `method` calls the original, on the same `self`. */
@@ -8,24 +9,41 @@ export type Around = (method: (args: Args) => unknown, args: Args, self: unknown
 
 type Method = (...args: Args) => unknown;
 
-const wrappers = new WeakSet<object>();
-
 /** Skips the methods that are missing, or already wrapped. */
 export function wrap(target: unknown, names: readonly string[], around: Around): void {
-  if (!hasMembers(target)) return;
+  const changes = Changes.current;
+  if (changes === undefined || !hasMembers(target)) return;
   for (const name of names) {
     const method = methodOf(target, name);
-    if (method === undefined || wrappers.has(method)) continue;
+    if (method === undefined || changes.wrappers.has(method)) continue;
     // A test can spy on the prototype later.
     const owner = Object.hasOwn(target, name) ? null : Reflect.getPrototypeOf(target);
     // The Proxy keeps the members of a mock function.
     const value = new Proxy(method, {
-      apply: (_, self: unknown, args: Args) =>
-        around((given) => Reflect.apply(methodOf(owner, name) ?? method, self, given), args, self),
+      apply(_, self: unknown, args: Args) {
+        const original = (given: Args): unknown => Reflect.apply(methodOf(owner, name) ?? method, self, given);
+        return changes.isActive ? around(original, args, self) : original(args);
+      },
     });
-    wrappers.add(value);
-    Reflect.defineProperty(target, name, { value, writable: true, configurable: true });
+    changes.wrappers.add(value);
+    changes.replace(target, name, { value });
   }
+}
+
+/** Calls `before` at each read of an own getter of `target`. */
+export function wrapGetter(target: object, name: string, before: (self: object) => void): void {
+  const [changes, original] = [Changes.current, Reflect.getOwnPropertyDescriptor(target, name)];
+  changes?.replace(target, name, {
+    get(this: object): unknown {
+      if (changes.isActive) before(this);
+      return original?.get?.call(this);
+    },
+  });
+}
+
+/** Puts a wrapper that the caller has built in place of a method. */
+export function replaceMethod(target: object, name: string, wrapper: object): void {
+  Changes.current?.replace(target, name, { value: wrapper });
 }
 
 /** Wraps methods that return, or resolve to, an object whose own methods must be wrapped. */

@@ -16,7 +16,7 @@ export function admitLock<T>(
 ): Promise<T> {
   const { keys, options, callSite } = use;
   const start = (): Promise<T> => {
-    const watch = watchedDrivers.size > 0 ? new LockWatch(runtime, use) : undefined;
+    const watch = watchedDrivers().size > 0 ? new LockWatch(runtime, use) : undefined;
     const controls = { currentWait: eventWaitOf(runtime, keys, options, callSite), onGranted: watch?.onGranted };
     const call = () => lock(controls, (body) => (watch ? (held) => watch.run(body, held) : body));
     return checkLock(runtime, use)?.then(call) ?? call();

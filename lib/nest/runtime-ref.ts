@@ -22,6 +22,8 @@ export abstract class RuntimeRef<T> {
   isClosed = false;
   /** The stores that other configurations of the module must have too. */
   sharedStores: ReadonlyMap<string, AnyNamedStore> = new Map();
+  /** Called once the module has shut down, or has failed to start. Must be idempotent. */
+  onClose: (() => void) | undefined;
   private starting: Promise<T> | undefined;
   private readonly waiters = new Set<(starting: Promise<T>) => void>();
 
@@ -47,6 +49,7 @@ export abstract class RuntimeRef<T> {
   close(): void {
     this.isClosed = true;
     this.slot.customProviders.removeClosed();
+    this.onClose?.();
   }
 
   /** Waits for the runtime, for a call that a provider makes while Nest creates it. */

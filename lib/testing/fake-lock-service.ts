@@ -16,7 +16,7 @@ export function fakeLockService(options: LockModuleOptions = {}): LockService {
   const { clock } = options;
   const inMemory = () => testLocks({ guarantees: CORRECTNESS_GUARANTEES, ...(clock && { clock }) }).options;
   const hasStore = options.store !== undefined || options.stores !== undefined;
-  const resolved = resolveModuleOptions(hasStore ? options : { ...inMemory(), ...options });
+  const resolved = resolveModuleOptions({ ...(!hasStore && inMemory()), ...options, instrument: false });
   const { stores, instance, handOff, defaults } = resolved;
   const createStore = hasStore ? resolved.createStore : () => inMemory().store;
   const engine = new LockEngine({ stores, createStore, label: instance, handOff, clock });

@@ -62,7 +62,8 @@ export const mysqlTransactionLock: TransactionLockDialect = {
       // First, because the statement after a reply can already be in the next transaction.
       if (!watchedPools.has(lock.session.origin)) await proof.ensure();
       [session, proof.seen] = await sendMarked((mark) => readSession(lock, mark));
-      if (proof.seen) watchedPools.add(lock.session.origin);
+      // The watch ends with the last application.
+      watchedPools[proof.seen ? 'add' : 'delete'](lock.session.origin);
       const { onIdentified } = lock.piggybacked;
       if (onIdentified && !(await onIdentified(proof.seen?.id ?? (await this.identify(lock))))) return undefined;
       await proof.ensure();

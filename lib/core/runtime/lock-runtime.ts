@@ -9,6 +9,7 @@ import { LockLostError, type LockContendedError } from '../errors/index.js';
 import { canonicalKey, checkKeys } from '../keys/index.js';
 import {
   checkTemplates,
+  optionError,
   resolveOptions,
   type AcquireOptions,
   type LockOptions,
@@ -19,6 +20,8 @@ export type LockDefaults = ResolvedLockOptions & {
   readonly store: string;
   /** Whether the module has the option `wait`, which then applies to event handlers too. */
   readonly isWaitSet?: boolean;
+  /** Whether `enabled: false` has turned the instrumentation off, without the application having chosen that. */
+  readonly refusesEnabledLocks?: boolean;
 };
 
 /**
@@ -29,6 +32,10 @@ export const takeover = new AsyncContext<true>();
 
 /** Finite, so that a key that is always overloaded fails visibly. */
 export const EVENT_WAIT_MS = 5 * 60_000;
+
+const NOT_INSTRUMENTED =
+  'it has enabled: true, but LockModule has enabled: false, and then follows no transaction, so the lock could end before ' +
+  'a commit. Set instrument: true in LockModule';
 
 /** What events and transactions add to a call. `currentWait` gives it the wait of an event. */
 export type LockControls = Pick<LockCall, 'currentWait' | 'onGranted'>;
@@ -109,6 +116,7 @@ export class LockRuntime {
 
   backendFor(options: ResolvedLockOptions, callSite: string): Backend {
     const backend = this.engine.backend(options.store ?? this.defaults.store, callSite);
+    if (options.enabled && this.defaults.refusesEnabledLocks) throw optionError(callSite, NOT_INSTRUMENTED);
     if (options.enabled) requireSupport(backend, options, callSite);
     return backend;
   }

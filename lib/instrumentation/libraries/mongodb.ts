@@ -2,7 +2,7 @@ import { call, inherits, prototypeWith, type Members } from '../../utils/members
 import type { LeaveTransaction } from '../events/current-event.js';
 import { WORK, type Admit, type Driver } from '../transactions/driver.js';
 import { aroundBegin } from '../transactions/follow-begin.js';
-import { derive, wrap } from '../wrappers.js';
+import { derive, wrap, wrapGetter } from '../wrappers.js';
 
 /** Follows a `MongoClient`, or a Mongoose connection, whose `transaction()` also starts a session. */
 export function followMongodb(db: Members): boolean {
@@ -36,8 +36,7 @@ export const mongodbDriver: Driver = {
   file: /[\\/]mongodb[^\\/]*[\\/]lib[\\/]sessions\.js$/,
   watch(exports, open) {
     const prototype = prototypeWith((Object(exports) as Members)['ClientSession'], 'isPinned', 'startTransaction');
-    const pinned = prototype && Object.getOwnPropertyDescriptor(prototype, 'isPinned');
-    if (pinned?.get === undefined) return false;
+    if (!prototype || !Object.getOwnPropertyDescriptor(prototype, 'isPinned')?.get) return false;
     const sessions = new WeakMap<object, Admit>();
     const isOpen = (session: unknown): boolean => call(session as Members, 'inTransaction') === true;
     const watchSession = (tx: object): Admit =>
@@ -59,12 +58,9 @@ export const mongodbDriver: Driver = {
       throw Object.assign(refusal, { hasErrorLabel: () => false });
     });
     // Nothing public precedes an operation. Each reads this getter as it starts, in the async context of its caller.
-    Object.defineProperty(prototype, 'isPinned', {
-      get(this: object): unknown {
-        const refusal = isOpen(this) ? admit(this)(WORK) : undefined;
-        if (refusal !== undefined) throw refusal;
-        return pinned.get?.call(this);
-      },
+    wrapGetter(prototype, 'isPinned', (session) => {
+      const refusal = isOpen(session) ? admit(session)(WORK) : undefined;
+      if (refusal !== undefined) throw refusal;
     });
     return true;
   },

@@ -1,5 +1,6 @@
 import type { EventEmitter } from 'node:events';
 import { prototypeWith } from '../../utils/members.js';
+import { Changes } from '../changes.js';
 import { bindCallback, stepOf, type Admit, type Driver } from '../transactions/driver.js';
 import { wrap } from '../wrappers.js';
 
@@ -25,8 +26,11 @@ export const pgDriver: Driver = {
     const clients = new WeakMap<PgClient, Admit>();
     const watchClient = (tx: PgClient): Admit => {
       let state: 'open' | 'idle' = 'idle';
-      const onReady = ({ status }: { readonly status: string }): void =>
-        void (state = status === 'I' ? 'idle' : 'open');
+      const changes = Changes.current;
+      const onReady = ({ status }: { readonly status: string }): void => {
+        if (changes?.isActive) state = status === 'I' ? 'idle' : 'open';
+        else tx.connection?.off('readyForQuery', onReady);
+      };
       tx.connection?.prependListener('readyForQuery', onReady);
       return open({ dialect: 'postgres', tx, state: () => state });
     };

@@ -1,5 +1,6 @@
 import type { MetadataScanner } from '@nestjs/core';
 import { runAttached } from '../../instrumentation/events/current-event.js';
+import { replaceMethod } from '../../instrumentation/wrappers.js';
 import type { Members } from '../../utils/members.js';
 import { CurrentRequest } from '../interceptors/current-request.js';
 import { declaringPrototype } from '../lock-metadata.js';
@@ -19,6 +20,6 @@ export function followEventPatterns(prototype: Members, scanner: MetadataScanner
       return (CurrentRequest.get()?.context.getType() ?? 'rpc') === 'rpc' ? runAttached(false, call) : call();
     };
     Reflect.defineMetadata(WRAPPED, true, keepIdentity(wrapper, method));
-    Object.defineProperty(declaringPrototype(prototype, name), name, { value: wrapper });
+    replaceMethod(declaringPrototype(prototype, name) as object, name, wrapper);
   }
 }

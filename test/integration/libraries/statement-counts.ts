@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from '@jest/globals';
 import { randomUUID } from 'node:crypto';
-import { watchDrivers } from '../../../lib/instrumentation/index.js';
+import { Installation } from '../../../lib/instrumentation/index.js';
 import { lockInTransaction, onceInTransaction, type SqlClient } from '../../../lib/transaction/index.js';
 import { onMysql } from '../../../tools/servers/mysql-server.js';
 import { TcpProxy } from '../../../tools/servers/tcp-proxy.js';
@@ -41,7 +41,7 @@ export function statementCounts(dialect: 'postgres' | 'mysql', address: () => Ad
     beforeAll(async () => {
       proxy = await TcpProxy.start(address().port);
       library = await LIBRARIES[dialect][name]!({ ...address(), port: proxy.port, connections: 1 });
-      watchDrivers();
+      new Installation().watchDrivers();
       // The first calls of a pool check its tables.
       await count((tx) => onceInTransaction(tx, randomUUID(), () => undefined));
       await count((tx) => lockInTransaction(tx, randomUUID(), { mode: 'row', fencing: true }));
@@ -72,7 +72,7 @@ export function statementCounts(dialect: 'postgres' | 'mysql', address: () => Ad
       let library: Opened;
       beforeAll(async () => {
         library = await open(address());
-        watchDrivers();
+        new Installation().watchDrivers();
       });
       afterAll(() => library.close());
 

@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import mysql from 'mysql2/promise';
 import { LockErrorCode } from '../../../lib/core/errors/index.js';
-import { watchDrivers } from '../../../lib/instrumentation/index.js';
+import { Installation } from '../../../lib/instrumentation/index.js';
 import { mysqlSchema } from '../../../lib/stores/sql/mysql/index.js';
 import { lockInTransaction, onceInTransaction, type SqlAdapter } from '../../../lib/transaction/index.js';
 import { MysqlServer, onMysql } from '../../../tools/servers/mysql-server.js';
@@ -39,7 +39,7 @@ async function connection(): Promise<Connection> {
 }
 
 beforeAll(async () => {
-  watchDrivers();
+  new Installation().watchDrivers();
   server = await MysqlServer.start();
   connections.push((admin = await mysql.createConnection(server.url)));
   await run(
