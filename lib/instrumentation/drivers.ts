@@ -3,8 +3,7 @@ import { Changes } from './changes.js';
 import { mongodbDriver } from './libraries/mongodb.js';
 import { mysql2Driver } from './libraries/mysql2.js';
 import { pgDriver } from './libraries/pg.js';
-import { bindCallback, type Admit, type DriverConnection } from './transactions/driver.js';
-import { WatchedConnection } from './transactions/watched-connection.js';
+import { bindCallback } from './transactions/driver.js';
 import { wrap } from './wrappers.js';
 
 const DRIVERS = [pgDriver, mysql2Driver, mongodbDriver];
@@ -26,15 +25,10 @@ export function watchDrivers(changes: Changes): void {
     if (files.has(file)) continue;
     files.add(file);
     for (const driver of DRIVERS) {
-      if (driver.file.test(file) && driver.watch(cache[file]?.exports, open)) drivers.add(driver.name);
+      if (driver.file.test(file) && driver.watch(cache[file]?.exports)) drivers.add(driver.name);
       const { pool } = driver;
       if (pool?.file.test(file))
         wrap(prototypeWith(cache[file]?.exports, pool.method), [pool.method], (get, args) => get(bindCallback(args)));
     }
   }
-}
-
-function open(connection: DriverConnection): Admit {
-  const watched = new WatchedConnection(connection);
-  return (step) => watched.admit(step);
 }

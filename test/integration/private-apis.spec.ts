@@ -191,6 +191,18 @@ if (hasServer('postgres')) {
       return opening;
     }
 
+    it.each([
+      ['_queryQueue', false],
+      ['_sentQueryQueue', true],
+    ])('pg: %s has the queries behind the running one', async (member, pipeline) => {
+      const client = new pg.Client({ connectionString: server().url, pipeline } as pg.ClientConfig);
+      cleanUps.push(() => client.end());
+      await client.connect();
+      const replies = [client.query('SELECT 1'), client.query('SELECT 2')];
+      expect(Reflect.get(client, member)).toHaveLength(1);
+      await Promise.all(replies);
+    });
+
     it('a client of pg has `connection.stream`', async () => {
       expect(pgInternals.socketOf(await connect())).toBeInstanceOf(Socket);
     });

@@ -1,7 +1,9 @@
 import { call, inherits, prototypeWith, type Members } from '../../utils/members.js';
 import type { LeaveTransaction } from '../events/current-event.js';
-import { WORK, type Admit, type Driver } from '../transactions/driver.js';
+import type { ConnectionState, Driver } from '../transactions/driver.js';
 import { aroundBegin } from '../transactions/follow-begin.js';
+import { WORK } from '../transactions/steps.js';
+import { WatchedConnection } from '../transactions/watched-connection.js';
 import { derive, wrap, wrapGetter } from '../wrappers.js';
 
 /** Follows a `MongoClient`, or a Mongoose connection, whose `transaction()` also starts a session. */
@@ -30,37 +32,47 @@ function follow(connection: unknown): void {
   derive(connection, ['useDb', 'getClient'], follow);
 }
 
+const stateOf = (session: unknown): ConnectionState => (call(session as Members, 'inTransaction') ? 'open' : 'idle');
+
 export const mongodbDriver: Driver = {
   name: 'mongodb',
   // It can be installed under an alias.
   file: /[\\/]mongodb[^\\/]*[\\/]lib[\\/]sessions\.js$/,
-  watch(exports, open) {
+  watch(exports) {
     const prototype = prototypeWith((Object(exports) as Members)['ClientSession'], 'isPinned', 'startTransaction');
     if (!prototype || !Object.getOwnPropertyDescriptor(prototype, 'isPinned')?.get) return false;
-    const sessions = new WeakMap<object, Admit>();
-    const isOpen = (session: unknown): boolean => call(session as Members, 'inTransaction') === true;
-    const watchSession = (tx: object): Admit =>
-      open({ dialect: 'mongodb', tx, state: () => (isOpen(tx) ? 'open' : 'idle') });
-    const admit = (session: unknown): Admit => sessions.getOrInsertComputed(session as object, watchSession);
+    const sessions = new WeakMap<object, WatchedConnection>();
+    const watchOf = (session: unknown): WatchedConnection =>
+      sessions.getOrInsertComputed(
+        session as object,
+        (tx) => new WatchedConnection({ dialect: 'mongodb', tx }, stateOf(tx)),
+      );
     wrap(prototype, ['startTransaction'], (start, args, session) => {
-      admit(session)({ kind: 'control' });
-      return start(args);
+      const watched = watchOf(session);
+      // It throws instead of beginning a second one.
+      const result = start(args);
+      watched.admit([{ kind: 'begin' }]);
+      return result;
     });
     wrap(prototype, ['abortTransaction'], (abort, args, session) => {
-      admit(session)({ kind: 'rollback' });
+      watchOf(session).admit([{ kind: 'rollback' }]);
       return abort(args);
     });
     wrap(prototype, ['commitTransaction'], async (commit, args, session) => {
-      const refusal = admit(session)({ kind: 'commit' });
-      if (refusal === undefined) return commit(args);
-      await call(session as Members, 'abortTransaction');
-      // withTransaction() assumes that every error of a commit is the driver's.
-      throw Object.assign(refusal, { hasErrorLabel: () => false });
+      const refusal = watchOf(session).admit([{ kind: 'commit' }]);
+      try {
+        if (refusal === undefined) return await commit(args);
+        await call(session as Members, 'abortTransaction');
+        // withTransaction() assumes that every error of a commit is the driver's.
+        throw Object.assign(refusal.error, { hasErrorLabel: () => false });
+      } finally {
+        watchOf(session).onReply(stateOf(session), true);
+      }
     });
     // Nothing public precedes an operation. Each reads this getter as it starts, in the async context of its caller.
     wrapGetter(prototype, 'isPinned', (session) => {
-      const refusal = isOpen(session) ? admit(session)(WORK) : undefined;
-      if (refusal !== undefined) throw refusal;
+      const refusal = stateOf(session) === 'open' ? watchOf(session).admit(WORK) : undefined;
+      if (refusal !== undefined) throw refusal.error;
     });
     return true;
   },

@@ -1,10 +1,14 @@
-import type { EventEmitter } from 'node:events';
+import { errorMonitor, type EventEmitter } from 'node:events';
 import { MYSQL_STATUS } from '../../sql-access/results.js';
 import { withCurrentValues } from '../../utils/async-context.js';
 import { prototypeWith } from '../../utils/members.js';
-import { stepOf, type Admit, type Driver, type DriverConnection } from '../transactions/driver.js';
+import type { ConnectionState, Driver } from '../transactions/driver.js';
 import { MysqlHistory } from '../transactions/mysql-history.js';
+import { stepsOf } from '../transactions/steps.js';
+import { WatchedConnection, type Refusal } from '../transactions/watched-connection.js';
 import { wrap } from '../wrappers.js';
+
+const DEADLOCK = 1213;
 
 interface Mysql2Connection {
   /** Both are private. Older versions have the status only in their replies. */
@@ -27,50 +31,87 @@ export const mysql2Driver: Driver = {
   name: 'mysql2',
   file: /[\\/]mysql2[\\/]lib[\\/](base[\\/])?connection\.js$/,
   pool: { file: /[\\/]mysql2[\\/]lib[\\/](base[\\/])?pool\.js$/, method: 'getConnection' },
-  watch(Connection, open) {
+  watch(Connection) {
     const prototype = prototypeWith(Connection, 'addCommand');
-    const connections = new WeakMap<Mysql2Connection, { admit: Admit; history: MysqlHistory }>();
-    const replied = new WeakMap<Mysql2Connection, number>();
-    const watchConnection = (tx: Mysql2Connection) => {
-      const status = () => (tx.authorized ? (tx.serverStatus ?? replied.get(tx)) : undefined);
-      return {
-        admit: open({ dialect: 'mysql', tx, state: () => stateOf(status()) }),
-        history: new MysqlHistory(status),
-      };
-    };
+    const watches = new WeakMap<Mysql2Connection, Mysql2Watch>();
     wrap(prototype, ['addCommand'], (send, args, self) => {
       const [connection, command] = [self as Mysql2Connection, args[0] as Command];
-      const rollsBack = command.user !== undefined || command.constructor.name === 'ResetConnection';
-      const { sql = rollsBack ? 'ROLLBACK' : command.statement?.query, onResult } = command;
+      const resets = command.user !== undefined || command.constructor.name === 'ResetConnection';
+      const { sql = resets ? 'ROLLBACK' : command.statement?.query, onResult } = command;
       if (sql === undefined) return send(args);
-      const step = stepOf(sql);
-      const { admit, history } = connections.getOrInsertComputed(connection, watchConnection);
-      const refusal = admit(step);
-      if (refusal !== undefined) {
-        const fail = (): void => {
-          if (onResult) onResult(refusal);
-          else command.emit('error', refusal);
-          command.emit('end');
-        };
-        if (step.kind === 'commit') connection.query('ROLLBACK', fail);
-        else queueMicrotask(fail);
-        return command;
-      }
-      history.note(sql, step);
-      if (step.kind === 'commit' || step.kind === 'rollback') replied.delete(connection);
-      if (onResult === undefined) return send(args);
-      command.onResult = withCurrentValues((error: unknown, ...reply: unknown[]) => {
-        const { serverStatus } = Object(Array.isArray(reply[0]) ? reply[0].at(-1) : reply[0]) as Mysql2Connection;
-        if (serverStatus !== undefined) replied.set(connection, serverStatus);
-        onResult.call(command, error, ...reply);
-      });
-      return send(args);
+      const refusal = watches.getOrInsertComputed(connection, watchConnection).admit(command, sql);
+      if (refusal === undefined) return send(args);
+      const fail = (): void => {
+        if (onResult) onResult(refusal.error);
+        else command.emit('error', refusal.error);
+        command.emit('end');
+      };
+      if (refusal.rollsBack) connection.query('ROLLBACK', fail);
+      else queueMicrotask(fail);
+      return command;
     });
     return prototype !== undefined;
   },
 };
 
-function stateOf(status: number = MYSQL_STATUS.autocommit): ReturnType<DriverConnection['state']> {
-  if (status & MYSQL_STATUS.inTransaction) return 'open';
-  return status & MYSQL_STATUS.autocommit ? 'idle' : 'implicit';
+const watchConnection = (connection: Mysql2Connection): Mysql2Watch => new Mysql2Watch(connection);
+
+/** Reports the commands of one connection, and their replies. */
+class Mysql2Watch {
+  readonly #watched: WatchedConnection;
+  readonly #history = new MysqlHistory(() => this.#status);
+  /** The flags of the last reply that had any. */
+  #repliedStatus: number | undefined;
+  /** Set until the next reply with flags. */
+  #stateAfterError: ConnectionState | undefined;
+  #sent = 0;
+
+  constructor(private readonly connection: Mysql2Connection) {
+    this.#watched = new WatchedConnection({ dialect: 'mysql', tx: connection }, this.#state);
+  }
+
+  admit(command: Command, sql: string): Refusal | undefined {
+    const steps = stepsOf(sql, 'mysql');
+    const refusal = this.#watched.admit(steps);
+    if (refusal !== undefined) return refusal;
+    this.#history.note(sql, steps);
+    if (steps.some(({ kind }) => kind === 'commit' || kind === 'rollback')) this.#repliedStatus = undefined;
+    this.#watchReply(command);
+    return undefined;
+  }
+
+  #watchReply(command: Command): void {
+    const number = (this.#sent += 1);
+    const onReply = (error: unknown, header?: unknown): void => {
+      this.#noteReply(error, header);
+      this.#watched.onReply(this.#state, number === this.#sent);
+    };
+    const { onResult } = command;
+    if (onResult === undefined) {
+      let failure: unknown;
+      // A listener for `error` would keep an unhandled one from being thrown.
+      command.once(errorMonitor, (error) => onReply((failure = error)));
+      command.once('end', () => failure ?? onReply(undefined));
+      return;
+    }
+    command.onResult = withCurrentValues((error: unknown, ...reply: unknown[]) => {
+      onReply(error, Array.isArray(reply[0]) ? reply[0].at(-1) : reply[0]);
+      onResult.call(command, error, ...reply);
+    });
+  }
+
+  /** An error has no flags. Only a deadlock always rolls back: other errors depend on the statement or on a setting. */
+  #noteReply(error: unknown, header: unknown): void {
+    const { serverStatus = this.connection.serverStatus } = Object(header) as Mysql2Connection;
+    if (error) this.#stateAfterError = (error as { readonly errno?: number }).errno === DEADLOCK ? 'idle' : 'unknown';
+    else if (serverStatus !== undefined) [this.#repliedStatus, this.#stateAfterError] = [serverStatus, undefined];
+  }
+
+  get #status(): number | undefined {
+    return this.connection.authorized ? (this.connection.serverStatus ?? this.#repliedStatus) : undefined;
+  }
+
+  get #state(): ConnectionState {
+    return this.#stateAfterError ?? ((this.#status ?? 0) & MYSQL_STATUS.inTransaction ? 'open' : 'idle');
+  }
 }

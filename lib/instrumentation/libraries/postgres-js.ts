@@ -1,16 +1,18 @@
 // postgres.js runs the callback of each transaction in a diagnostics channel, so none of its instances is wrapped.
 import { tracingChannel } from 'node:diagnostics_channel';
 import { Transaction, TransactionScope } from '../../core/engine/transactions/transaction.js';
-import { stepOf } from '../transactions/driver.js';
+import { stepsOf } from '../transactions/steps.js';
 
 const { start, asyncStart } = tracingChannel<{ readonly mode: string }, unknown>('postgres:transaction');
 const queries = tracingChannel('postgres:query').start;
 const open = new Map<unknown, Transaction>();
 
+const levelSetBy = (sql: unknown): string | undefined => stepsOf(sql, 'postgres').findLast(({ level }) => level)?.level;
+
 /** Drizzle sets the level with a statement. */
 function onQuery(message: unknown): void {
   const transaction = TransactionScope.current()?.transaction;
-  const { level } = stepOf((message as { readonly query: unknown }).query);
+  const level = levelSetBy((message as { readonly query: unknown }).query);
   if (transaction !== undefined && level !== undefined) transaction.isolationLevel ??= level;
 }
 
@@ -20,7 +22,7 @@ function onBegin(message: { readonly mode: string }): Transaction | undefined {
   // A subscriber slows down every query.
   if (open.size === 0) queries.subscribe(onQuery);
   const transaction = open.getOrInsert(message, new Transaction());
-  transaction.isolationLevel = stepOf(`BEGIN ${message.mode}`).level;
+  transaction.isolationLevel = levelSetBy(`BEGIN ${message.mode}`);
   return transaction;
 }
 

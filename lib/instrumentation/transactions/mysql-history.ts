@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { reportMark, type SeenTransaction } from '../../sql-access/mysql-marks.js';
 import { MYSQL_STATUS } from '../../sql-access/results.js';
-import type { Step } from './driver.js';
+import type { Step } from './steps.js';
 
 const LEADING_COMMENTS = /^(?:\s|(?:--|#).*|\/\*[^]*?\*\/)*/;
 const BOUNDARY = /^(?:begin(?!\s+not\b)|start\s+transaction|commit|rollback)\b(\s+(?:work\s+)?to\b)?/i;
@@ -21,7 +21,8 @@ export class MysqlHistory {
   /** @param status returns the flags of the server's last reply */
   constructor(private readonly status: () => number | undefined) {}
 
-  note(sql: string, { kind, level }: Step): void {
+  note(sql: string, steps: readonly Step[]): void {
+    const [{ kind, level } = { kind: 'control' }] = steps;
     const boundary = BOUNDARY.exec(sql.replace(LEADING_COMMENTS, ''));
     const isOpen = this.#isOpen();
     if (boundary || kind === 'commit' || kind === 'rollback') {

@@ -1,9 +1,10 @@
 import { Transaction } from '../../core/engine/transactions/transaction.js';
 import { optionError } from '../../core/options/index.js';
 import { nextMoment } from '../../utils/moment.js';
-import type { DriverConnection, Step } from './driver.js';
+import type { ConnectionState, DriverConnection } from './driver.js';
 import { currentOwner } from './owner.js';
 import { LEFT_OPEN, OLD_SNAPSHOT } from './refusals.js';
+import type { Step } from './steps.js';
 import { WatchedCall } from './watched-call.js';
 
 /** A transaction, as its driver shows it. */
@@ -16,7 +17,7 @@ export interface DriverTransaction {
   /** A lock under which it has worked, and before whose end it must commit. */
   lock?: WatchedCall;
   /** The moment of its first statement that may have taken a snapshot. */
-  snapshotAt?: number;
+  snapshotAt?: number | undefined;
   /** The level that a statement has set. Otherwise, the server is asked once. */
   level?: unknown;
 }
@@ -31,58 +32,136 @@ export function driverTransactionsOf(owner: object | undefined): DriverTransacti
   return connectionsOf(owner).flatMap(({ open }) => (open && open.owner === owner ? [open] : []));
 }
 
-/** Follows the transactions of one connection, and refuses the statements that would defeat a lock or a record. */
+/** An error in place of a statement, which must not be sent. */
+export interface Refusal {
+  readonly error: Error;
+  /** Whether the statement is a commit, in whose place the driver must roll back. */
+  readonly rollsBack: boolean;
+}
+
+/**
+ * Follows the transactions of one connection, and refuses the statements that would defeat a lock or a record.
+ *
+ * A statement can be queued behind others, so their text says in which transaction it will run. Once the server has
+ * answered them all, its state outranks the text.
+ */
 export class WatchedConnection {
-  /** The open transaction, or else the one that the last statement may have begun. */
-  #current: DriverTransaction | undefined;
+  #open: DriverTransaction | undefined;
+  /** The transaction that the last statement has begun if the server says so, although its text does not. */
+  #possible: DriverTransaction | undefined;
+  /** On MySQL, the level is set before the begin. */
+  #nextLevel: string | undefined;
+  /** Whether an error may have ended the open transaction. The next reply tells. */
+  #isInDoubt = false;
+  /** The call that has sent a statement during that doubt. */
+  #uncheckedCall: WatchedCall | undefined;
+  /** Whether a commit has been sent, and not answered. */
+  isCommitting = false;
 
-  /** Whether a commit has been sent, and the connection has not been idle since. */
-  #isCommitting = false;
-
-  constructor(private readonly connection: DriverConnection) {}
+  constructor(
+    private readonly connection: DriverConnection,
+    state: ConnectionState,
+  ) {
+    // It has begun before the watch.
+    if (state === 'open') this.#open = { ...connection, since: 0, snapshotAt: 0, owner: undefined, begunIn: undefined };
+  }
 
   get open(): DriverTransaction | undefined {
-    return this.connection.state() === 'open' ? this.#current : undefined;
+    return this.#open;
   }
 
-  get isCommitting(): boolean {
-    return (this.#isCommitting &&= this.connection.state() === 'open');
-  }
-
-  admit({ kind, level }: Step): Error | undefined {
-    const { open, isCommitting } = this;
-    if (kind === 'commit' || kind === 'rollback') {
-      // Cleared before the reply, because the connection's next user can queue a statement meanwhile.
-      this.#current = undefined;
-      this.#isCommitting = isCommitting || kind === 'commit';
-      return open && kind === 'commit' ? refusalOfCommit(open) : undefined;
+  /** Must be called before each query is sent. */
+  admit(steps: readonly Step[]): Refusal | undefined {
+    let ended: DriverTransaction | undefined;
+    for (const { kind, level, chains } of steps) {
+      let error: Error | undefined;
+      if (kind === 'begin') this.#begin(chains ? ended?.level : level);
+      else if (kind === 'control') this.#setLevel(level);
+      else if (kind === 'work') error = this.#work();
+      else {
+        ended = this.#end();
+        // With MySQL's completion_type, an end also begins a transaction.
+        this.#possible = this.#create();
+        this.isCommitting ||= kind === 'commit';
+        if (kind === 'commit' && ended) error = refusalOfCommit(ended);
+      }
+      if (error !== undefined) return { error, rollsBack: kind === 'commit' };
     }
-    const transaction = open ?? this.#begin(kind === 'control' || level !== undefined);
-    if (level !== undefined) transaction.level = level;
-    if (kind === 'control') return undefined;
-    for (let call = WatchedCall.current(); call !== undefined; call = call.outer) {
-      const refusal = call.hasEnded ? undefined : refusalOfWork(transaction, call, open !== undefined);
-      if (refusal !== undefined) return refusal;
-    }
-    transaction.snapshotAt ??= nextMoment();
     return undefined;
   }
 
-  #begin(isControl: boolean): DriverTransaction {
-    const { dialect, tx } = this.connection;
-    const previous = this.#current;
+  /**
+   * Must be called for each reply, before its caller continues.
+   *
+   * @param isLast whether no further query has been sent
+   */
+  onReply(state: ConnectionState, isLast: boolean): void {
+    if (isLast || state === 'idle') this.isCommitting = false;
+    if (!isLast) return;
+    if (state === 'idle') this.#open = undefined;
+    else if (state === 'open' && this.#open) refusalOfCalls(this.#open, this.#uncheckedCall);
+    else if (state === 'open') this.#setOpen(this.#possible ?? this.#create());
     // An idle connection must not keep the request of its last query in memory.
-    const mayBegin = isControl || this.connection.state() === 'implicit';
-    const owner = mayBegin ? currentOwner() : undefined;
-    if (owner !== undefined) connectionsOfOwner.getOrInsertComputed(owner, () => new Set()).add(this);
-    // On MySQL, the level is set before the begin.
-    const level = dialect === 'mysql' && previous?.snapshotAt === undefined ? previous?.level : undefined;
-    const begunIn = mayBegin ? WatchedCall.current() : undefined;
-    return (this.#current = { dialect, tx, since: nextMoment(), owner, begunIn, level });
+    this.#possible = this.#uncheckedCall = undefined;
+    this.#isInDoubt = state === 'unknown' && this.#open !== undefined;
+  }
+
+  /** Starts afresh, because a connection can return to its pool with a transaction that is not its next user's. */
+  #begin(level: unknown): void {
+    const earlier = this.#end();
+    const transaction = this.#create();
+    // PostgreSQL only warns of a second begin, and stays in the first transaction. MySQL commits that.
+    if (earlier?.dialect === 'postgres')
+      [transaction.snapshotAt, transaction.level] = [earlier.snapshotAt, earlier.level];
+    transaction.level = level ?? transaction.level;
+    this.#setOpen(transaction);
+  }
+
+  #end(): DriverTransaction | undefined {
+    const ended = this.#open;
+    this.#open = this.#possible = this.#uncheckedCall = undefined;
+    this.#isInDoubt = false;
+    return ended;
+  }
+
+  #setLevel(level: string | undefined): void {
+    if (level === undefined) return;
+    // MySQL refuses that in a transaction, and PostgreSQL ignores it outside one.
+    if (this.connection.dialect === 'mysql') this.#nextLevel = this.#open ? undefined : level;
+    else if (this.#open) this.#open.level = level;
+  }
+
+  #work(): Error | undefined {
+    const transaction = this.#open ?? (this.#possible = this.#create());
+    const call = WatchedCall.current();
+    if (this.#isInDoubt) this.#uncheckedCall = call;
+    const refusal = this.#isInDoubt ? undefined : refusalOfCalls(transaction, call);
+    if (refusal === undefined) transaction.snapshotAt ??= nextMoment();
+    return refusal;
+  }
+
+  #create(): DriverTransaction {
+    const { dialect, tx } = this.connection;
+    const level = this.#nextLevel;
+    this.#nextLevel = undefined;
+    return { dialect, tx, since: nextMoment(), owner: currentOwner(), begunIn: WatchedCall.current(), level };
+  }
+
+  #setOpen(transaction: DriverTransaction): void {
+    this.#open = transaction;
+    if (transaction.owner) connectionsOfOwner.getOrInsertComputed(transaction.owner, () => new Set()).add(this);
   }
 }
 
-function refusalOfWork(transaction: DriverTransaction, call: WatchedCall, isOpen: boolean): Error | undefined {
+function refusalOfCalls(transaction: DriverTransaction, innermost: WatchedCall | undefined): Error | undefined {
+  for (let call = innermost; call !== undefined; call = call.outer) {
+    const refusal = call.hasEnded ? undefined : refusalOfWork(transaction, call);
+    if (refusal !== undefined) return refusal;
+  }
+  return undefined;
+}
+
+function refusalOfWork(transaction: DriverTransaction, call: WatchedCall): Error | undefined {
   const { since, owner, begunIn } = transaction;
   const isFollowed = owner instanceof Transaction && call.transaction?.isWithin(owner) === true;
   if (since < call.since) {
@@ -96,7 +175,7 @@ function refusalOfWork(transaction: DriverTransaction, call: WatchedCall, isOpen
     }
     if (isFollowed) call.onWorkIn?.(owner);
   }
-  const isItsOwn = isOpen && (isFollowed || begunIn?.isWithin(call));
+  const isItsOwn = isFollowed || begunIn?.isWithin(call);
   if (isItsOwn && call.kind === 'lock' && !call.isHandler) transaction.lock ??= call;
   call.hasAllowedStatement = true;
   return undefined;

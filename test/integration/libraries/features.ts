@@ -16,6 +16,7 @@ import { bank } from './bank.js';
 import { transactionEvents } from './events.js';
 import { keptLocks } from './kept-locks.js';
 import { statementCounts } from './statement-counts.js';
+import { strangers } from './strangers.js';
 import { abandonedCalls, concurrentTransactions, newPools } from './transactions.js';
 import { watchedDrivers } from './watched-drivers.js';
 
@@ -202,6 +203,8 @@ export function everyLibrary({ dialect, address, direct, store, records, except 
 
   if (dialect !== 'sqlite') {
     const names = libraries.map(([name]) => name);
+    // First, because the next leaves the drivers watched.
+    strangers(dialect, address);
     statementCounts(dialect, address, names);
     bank(dialect, address, names);
     keptLocks(dialect, address, names);

@@ -1,0 +1,139 @@
+import { describe, expect, it } from '@jest/globals';
+import { randomUUID } from 'node:crypto';
+import { promisify } from 'node:util';
+import type { DataSource } from 'typeorm';
+import { keepLocks, LockService } from '../../../lib/index.js';
+import { useCleanUps } from '../../support/clean-ups.js';
+import { Accounts, compileBank, sqlLedger } from '../../support/nest/withdrawals.js';
+import { LIBRARIES, type Address, type RunSql } from '../../support/orms/libraries.mjs';
+import { ORMS } from '../../support/orms/transactions.mjs';
+
+const UNFOLLOWED = /has used a transaction that began before it/;
+const OLD_SNAPSHOT = /snapshot from before the lock/;
+
+/** Defines the tests of connections that locked and other code share. It needs the table `counter`. */
+export function strangers(dialect: 'postgres' | 'mysql', address: () => Address): void {
+  const cleanUps = useCleanUps();
+
+  async function start<Tx>(name: string, query: (tx: Tx, text: string) => Promise<unknown[]>, connections = 12) {
+    const library = await LIBRARIES[dialect][name]!({ ...address(), connections });
+    cleanUps.push(() => library.close());
+    const providers = [{ provide: 'db', useValue: library.db }];
+    const app = await (await compileBank(sqlLedger(address)(query), { providers })).init();
+    cleanUps.push(() => app.close());
+    return { library, db: library.db, locks: app.get(LockService), accounts: app.get(Accounts) };
+  }
+
+  /** Returns a connection of the driver. */
+  async function connect() {
+    const started = await start(dialect === 'mysql' ? 'mysql2 with callbacks' : 'pg', (sql: RunSql, text) => sql(text));
+    const connection = started.library.notTransactions![0] as { query(text: string, done: () => void): void };
+    const send = promisify(connection.query.bind(connection));
+    const sql: RunSql = (text) => send(text).then((result: any) => result.rows ?? result);
+    const withdraw = (id: string = randomUUID()) =>
+      started.locks.withLock(id, () => started.accounts.unlocked(sql, id));
+    return { ...started, connection, sql, withdraw };
+  }
+
+  describe('a transaction that a locked call has abandoned', () => {
+    it("does not fail the pool's next user", async () => {
+      const orm = ORMS['TypeORM']!;
+      const { db, locks, accounts } = await start('TypeORM', orm.query, 1);
+      await locks.withLock('a', async () => {
+        const runner = (db as unknown as DataSource).createQueryRunner();
+        await runner.startTransaction();
+        await accounts.unlocked(runner.manager, randomUUID());
+        await runner.release();
+      });
+      const id = randomUUID();
+      expect(await orm.transaction(db, undefined, (tx) => accounts.unlocked(tx, id))).toBe('paid');
+      expect(await accounts.ledger.count(db, id)).toBe(1);
+    });
+  });
+
+  describe('a statement with a comment', () => {
+    const forms = ["%s; /*traceparent='00-1'*/", '-- note\n%s', '/* a */ /* b */ %s -- select'];
+
+    it.each(forms)('shows an old snapshot, as in %j', async (form) => {
+      const { sql, withdraw, accounts } = await connect();
+      const steps = ['SET TRANSACTION ISOLATION LEVEL REPEATABLE READ', 'BEGIN'];
+      const checkout = (readsFirst: boolean) =>
+        keepLocks(async () => {
+          for (const text of dialect === 'mysql' ? steps : steps.toReversed()) await sql(form.replace('%s', text));
+          if (readsFirst) await accounts.ledger.count(sql, 'a');
+          return withdraw().finally(() => sql(form.replace('%s', 'COMMIT')));
+        });
+      await expect(checkout(true)).rejects.toThrow(OLD_SNAPSHOT);
+      expect(await checkout(false)).toBe('paid');
+    });
+
+    it.each(forms)('does not commit what a locked call has left open, as in %j', async (form) => {
+      const { sql, locks, accounts } = await connect();
+      const id = randomUUID();
+      await locks.withLock(id, () => sql(form.replace('%s', 'BEGIN')).then(() => accounts.unlocked(sql, id)));
+      await expect(sql(form.replace('%s', 'COMMIT'))).rejects.toThrow('left a transaction open');
+      expect(await accounts.ledger.count(sql, id)).toBe(0);
+    });
+  });
+
+  describe('a transaction that does not begin plainly', () => {
+    const begins =
+      dialect === 'mysql'
+        ? ['START TRANSACTION WITH CONSISTENT SNAPSHOT', 'EXECUTE start_it']
+        : ['BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1'];
+
+    it.each(begins)('belongs to the code that has sent %s', async (begin) => {
+      const { sql, withdraw } = await connect();
+      if (dialect === 'mysql') await sql("PREPARE start_it FROM 'START TRANSACTION'");
+      const checkout = keepLocks(() => sql(begin).then(() => withdraw().finally(() => sql('COMMIT'))));
+      await expect(checkout).rejects.toThrow(OLD_SNAPSHOT);
+    });
+
+    it('is refused at the first call if it has begun before the application', async () => {
+      const library = await LIBRARIES[dialect][dialect === 'mysql' ? 'mysql2/promise' : 'pg']!(address());
+      cleanUps.push(() => library.close());
+      await library.transaction(async (_, sql) => {
+        const { locks } = await connect();
+        await expect(locks.withLock('a', () => sql('SELECT 1'))).rejects.toThrow(UNFOLLOWED);
+      });
+    });
+  });
+
+  if (dialect !== 'mysql') return;
+
+  describe.each(['has', 'lacks'])('after an error, on a version of mysql2 that %s serverStatus', (version) => {
+    async function begun() {
+      const connected = await connect();
+      if (version === 'lacks')
+        Object.defineProperty(connected.connection, 'serverStatus', { get: () => undefined, set: () => undefined });
+      await connected.sql('BEGIN');
+      return connected;
+    }
+
+    it('a lock is not refused if a deadlock has rolled back', async () => {
+      const both = [await begun(), await begun()];
+      const ids = [randomUUID(), randomUUID()];
+      const insert = (index: number, id: string) => both[index]!.sql(`INSERT INTO counter VALUES ('${id}', 1)`);
+      for (const index of [0, 1]) await insert(index, ids[index]!);
+      const errors = await Promise.all(
+        [0, 1].map((index) => insert(index, ids[1 - index]!).catch(({ errno }) => errno)),
+      );
+      const victim = errors.indexOf(1213);
+      await both[1 - victim]!.sql('ROLLBACK');
+      expect([await both[victim]!.withdraw(), await both[victim]!.withdraw()]).toEqual(['paid', 'paid']);
+    });
+
+    it('a lock is not refused if the statement has committed implicitly', async () => {
+      const { sql, withdraw } = await begun();
+      await expect(sql('CREATE TABLE counter (id INT)')).rejects.toThrow('already exists');
+      expect(await withdraw()).toBe('paid');
+    });
+
+    it('a lock with a single statement fails if the transaction has survived', async () => {
+      const { sql, locks } = await begun();
+      await expect(sql('SELECT * FROM absent')).rejects.toThrow('absent');
+      await expect(locks.withLock('a', () => sql('DO 1'))).rejects.toThrow(UNFOLLOWED);
+      await sql('ROLLBACK');
+    });
+  });
+}
