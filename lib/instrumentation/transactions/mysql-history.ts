@@ -3,11 +3,6 @@ import { reportMark, type SeenTransaction } from '../../sql-access/mysql-marks.j
 import { MYSQL_STATUS } from '../../sql-access/results.js';
 import type { Step } from './steps.js';
 
-const LEADING_COMMENTS = /^(?:\s|(?:--|#).*|\/\*[^]*?\*\/)*/;
-const BOUNDARY = /^(?:begin(?!\s+not\b)|start\s+transaction|commit|rollback)\b(\s+(?:work\s+)?to\b)?/i;
-/** A procedure, an executable comment or one of several statements can begin a transaction too. */
-const OPAQUE = /\b(?:call|execute|begin|start|commit|rollback)\b/i;
-const SEVERAL = /;\s*\S/;
 const EXPLICIT = MYSQL_STATUS.inTransaction | MYSQL_STATUS.autocommit;
 
 /** Tracks the transactions of one connection from its statements, which the server runs in the order sent. */
@@ -22,18 +17,20 @@ export class MysqlHistory {
   constructor(private readonly status: () => number | undefined) {}
 
   note(sql: string, steps: readonly Step[]): void {
-    const [{ kind, level } = { kind: 'control' }] = steps;
-    const boundary = BOUNDARY.exec(sql.replace(LEADING_COMMENTS, ''));
+    for (const step of steps) this.#noteStep(step);
+    reportMark(sql, () => this.#current());
+  }
+
+  #noteStep({ kind, level, isOpaque }: Step): void {
     const isOpen = this.#isOpen();
-    if (boundary || kind === 'commit' || kind === 'rollback') {
-      this.#interruptions += 1;
-      if (boundary?.[1] === undefined) [this.#transactions, this.#level] = [this.#transactions + 1, this.#nextLevel];
+    if (kind !== 'work' && kind !== 'control') this.#interruptions += 1;
+    if (kind === 'begin' || kind === 'commit' || kind === 'rollback') {
+      this.#transactions += 1;
+      this.#level = kind === 'begin' ? this.#nextLevel : undefined;
     } else if (!isOpen) this.#level = undefined;
     // The server refuses to change the level within a transaction.
     this.#nextLevel = isOpen ? undefined : level;
-    if ((this.#level ?? this.#nextLevel) && (SEVERAL.test(sql) || (!boundary && OPAQUE.test(sql))))
-      this.#level = this.#nextLevel = undefined;
-    reportMark(sql, () => this.#current());
+    if (isOpaque) this.#level = this.#nextLevel = undefined;
   }
 
   #isOpen(): boolean {

@@ -2,14 +2,18 @@ import { statementsOf, type ServerDialect, type SqlStatement } from './sql-state
 
 /** What a statement does to its transaction. Only `work` can read, write or take a snapshot. */
 export interface Step {
-  readonly kind: 'work' | 'control' | 'begin' | 'commit' | 'rollback';
+  readonly kind: 'work' | 'control' | 'begin' | 'commit' | 'rollback' | 'rollback-to-savepoint';
   /** The isolation level that it sets for one transaction. */
   readonly level?: string | undefined;
   /** Whether a begin takes over the level of the transaction before it, as with `COMMIT AND CHAIN`. */
   readonly chains?: boolean;
+  /** Whether it may begin or end a transaction in a way that its kind does not show. */
+  readonly isOpaque?: boolean;
 }
 
 export const WORK: readonly Step[] = [{ kind: 'work' }];
+
+const OPAQUE_WORK: readonly Step[] = [{ kind: 'work', isOpaque: true }];
 
 const PLAIN_WORK = /^\s*(?:select|insert|update|delete|with)\b/i;
 /** `BEGIN NOT ATOMIC` opens a block of MariaDB. */
@@ -18,13 +22,18 @@ const END = { postgres: /^(?:(commit|end)|rollback|abort)\b/i, mysql: /^(?:(comm
 const TO_SAVEPOINT = /^rollback\s+(?:\w+\s+)?to\b/i;
 const CHAIN = /\band\s+chain\b/i;
 const CONTROL = /^(?:(?:set(?!\s+statement\b)|show|savepoint|release)\b|do 0$)/i;
+/** Runs statements that its text does not show, or begins a transaction of another kind. */
+const OPAQUE = /^(?:set\s+statement\b.*\bfor\s+)?(?:call|execute|begin|start|commit|rollback|xa)\b/is;
 const READS = /\b(?:select|snapshot)\b/i;
 const LEVEL = /^(?:begin|start|set\s+transaction)\b.*?\bisolation\s+level\s+(\w+(?:\s+(?:read|\w*committed))?)/is;
 
 /** Classifies a query, which can have several statements. Unknown ones count as work. */
 export function stepsOf(sql: unknown, dialect: ServerDialect): readonly Step[] {
   if (typeof sql !== 'string' || isOnePlainStatement(sql)) return WORK;
-  return statementsOf(sql, dialect).flatMap((statement) => stepsOfStatement(statement, dialect));
+  const statements = statementsOf(sql, dialect);
+  const steps = statements.flatMap((statement) => stepsOfStatement(statement, dialect));
+  // An error skips the statements after it.
+  return statements.length > 1 ? steps.map((step) => ({ ...step, isOpaque: true })) : steps;
 }
 
 /** Spares most queries the scan. */
@@ -35,14 +44,14 @@ function isOnePlainStatement(sql: string): boolean {
 }
 
 function stepsOfStatement({ text, isConditional }: SqlStatement, dialect: ServerDialect): readonly Step[] {
-  if (TO_SAVEPOINT.test(text)) return [{ kind: 'control' }];
+  if (TO_SAVEPOINT.test(text)) return [{ kind: 'rollback-to-savepoint' }];
   const end = END[dialect].exec(text);
   if (end !== null) {
     const ending: Step = { kind: end[1] ? 'commit' : 'rollback' };
     return CHAIN.test(text) ? [ending, { kind: 'begin', chains: true }] : [ending];
   }
   const kind = BEGIN.test(text) ? 'begin' : CONTROL.test(text) ? 'control' : undefined;
-  if (kind === undefined) return WORK;
+  if (kind === undefined) return OPAQUE.test(text) ? OPAQUE_WORK : WORK;
   const step: Step = { kind, level: isConditional ? undefined : LEVEL.exec(text)?.[1] };
   return READS.test(text) ? [step, ...WORK] : [step];
 }

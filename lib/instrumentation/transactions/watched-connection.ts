@@ -78,7 +78,7 @@ export class WatchedConnection {
       if (kind === 'begin') this.#begin(chains ? ended?.level : level);
       else if (kind === 'control') this.#setLevel(level);
       else if (kind === 'work') error = this.#work();
-      else {
+      else if (kind !== 'rollback-to-savepoint') {
         ended = this.#end();
         // With MySQL's completion_type, an end also begins a transaction.
         this.#possible = this.#create();

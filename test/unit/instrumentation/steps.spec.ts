@@ -13,7 +13,7 @@ describe.each(['postgres', 'mysql'] as const)('a query on %s', (dialect) => {
     ['COMMIT /* and chain */ -- to\n', 'commit'],
     ['ROLLBACK /* to */ AND NO CHAIN', 'rollback'],
     ['COMMIT AND CHAIN', 'commit begin'],
-    ['ROLLBACK WORK TO SAVEPOINT a', 'control'],
+    ['ROLLBACK WORK TO SAVEPOINT a', 'rollback-to-savepoint'],
     ['SET TRANSACTION /* x */ ISOLATION LEVEL READ COMMITTED; BEGIN', 'control:READ COMMITTED begin'],
     ['BEGIN /* ISOLATION LEVEL READ COMMITTED */', 'begin'],
     ["SET application_name = 'select; commit'", 'control'],
@@ -49,4 +49,15 @@ it.each<['postgres' | 'mysql', string, string]>([
   ['mysql', 'SET STATEMENT max_statement_time = 1 FOR DELETE FROM a', 'work'],
 ])('on %s, %j is %j', (dialect, sql, expected) => {
   expect(summary(sql, dialect)).toBe(expected);
+});
+
+it.each([
+  ['/* a */ CALL restart()', true],
+  ['/*! EXECUTE prepared */', true],
+  ['SET STATEMENT max_statement_time = 1 FOR CALL restart()', true],
+  ['DO 1; DO 2', true],
+  ['SET STATEMENT max_statement_time = 1 FOR INSERT INTO a VALUES (1)', false],
+  ["SELECT start FROM a WHERE b = 'call'; /* a */", false],
+])('%j is opaque: %s', (sql, isOpaque) => {
+  expect(stepsOf(sql, 'mysql').some((step) => step.isOpaque)).toBe(isOpaque);
 });
