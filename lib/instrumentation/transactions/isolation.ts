@@ -6,7 +6,8 @@ import { readText } from '../../sql-access/results.js';
 import { unlessItThrows } from '../../utils/members.js';
 import { isOpenTransaction } from './open-transaction.js';
 import { currentOwner } from './owner.js';
-import { driverTransactionsOf, type DriverTransaction } from './watched-connection.js';
+import type { DriverTransaction } from './statement-checks.js';
+import { driverTransactionsOf } from './watched-connection.js';
 
 /** The statement may be queued behind a stream of rows, which only the caller can end. */
 const QUERY_TIMEOUT_MS = 2_000;

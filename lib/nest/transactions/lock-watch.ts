@@ -5,12 +5,9 @@ import { optionError } from '../../core/options/index.js';
 import type { LockRuntime } from '../../core/runtime/lock-runtime.js';
 import { keepsSnapshot } from '../../instrumentation/transactions/isolation.js';
 import { OLD_SNAPSHOT } from '../../instrumentation/transactions/refusals.js';
+import type { DriverTransaction } from '../../instrumentation/transactions/statement-checks.js';
 import { WatchedCall } from '../../instrumentation/transactions/watched-call.js';
-import {
-  connectionsOf,
-  driverTransactionsOf,
-  type DriverTransaction,
-} from '../../instrumentation/transactions/watched-connection.js';
+import { connectionsOf, driverTransactionsOf } from '../../instrumentation/transactions/watched-connection.js';
 import { sleep, systemClock } from '../../utils/clock.js';
 import type { LockUse } from './unsafe-calls.js';
 
