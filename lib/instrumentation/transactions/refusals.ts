@@ -25,6 +25,11 @@ export const PASSED_UNFOLLOWED = `an argument is an open transaction whose commi
 
 export const USED_UNFOLLOWED = `it has used a transaction that began before it, and whose commit the module cannot see, so the lock would end before it. ${KEEP_LOCKS}`;
 
+export const SHARED_QUEUE =
+  'If a shared queue runs the call or its statements, wrap each task in AsyncResource.bind() where you queue it';
+
+export const USED_FROM_OUTSIDE = `it has used a transaction from outside its async context, so the lock would end before the commit. ${SHARED_QUEUE}. Do the same with the listener of a stream or an emitter. ${UNRELATED}`;
+
 export const LEFT_OPEN = `it has left a transaction open, and its lock has ended before the commit, so that was rolled back. ${KEEP_LOCKS}`;
 
 export const RECORD_IN_TRANSACTION =

@@ -1,9 +1,12 @@
 // Decides whether a statement would defeat a lock or a record.
 import { Transaction } from '../../core/engine/transactions/transaction.js';
 import { optionError } from '../../core/options/index.js';
+import { asyncStack } from '../../utils/async-stack.js';
 import type { DriverConnection } from './driver.js';
-import { LEFT_OPEN, OLD_SNAPSHOT } from './refusals.js';
+import { LEFT_OPEN, OLD_SNAPSHOT, SHARED_QUEUE, USED_FROM_OUTSIDE } from './refusals.js';
 import { WatchedCall } from './watched-call.js';
+
+const PRISMA_ADAPTER = /@prisma[\\/]adapter-/;
 
 /** A transaction, as its driver shows it. */
 export interface DriverTransaction {
@@ -31,20 +34,42 @@ export function refusalOfWork(transaction: DriverTransaction, innermost: Watched
 function refusalForCall(transaction: DriverTransaction, call: WatchedCall): Error | undefined {
   const { since, owner, begunIn } = transaction;
   const isFollowed = owner instanceof Transaction && call.transaction?.isWithin(owner) === true;
-  if (since < call.since) {
-    // The statement is another caller's, which a shared queue has sent in this async context.
-    if (owner instanceof Transaction && owner.isOpen && !isFollowed) return undefined;
-    if (call.stale?.has(transaction)) return call.refuse(OLD_SNAPSHOT);
-    if (since < call.coversSince) {
-      if (!isSentByPrisma7()) return call.refuse();
-      call.hasDoubtfulStatement = true;
-      return undefined;
-    }
-    if (isFollowed) call.onWorkIn?.(owner);
-  }
-  const isItsOwn = isFollowed || begunIn?.isWithin(call);
-  if (isItsOwn && call.kind === 'lock' && !call.isHandler) transaction.lock ??= call;
+  const isItsOwn = isFollowed || begunIn?.isWithin(call) === true;
+  const isOfOtherContext = !isItsOwn && owner instanceof Transaction && owner.isOpen;
+  if (call.stale?.has(transaction)) return call.refuse(OLD_SNAPSHOT);
+  if (since < (isOfOtherContext ? (call.handlerSince ?? call.since) : call.coversSince))
+    return refusalOfOutlasting(transaction, call, isOfOtherContext);
+  if (isOfOtherContext) return undefined;
+  if (isFollowed && since < call.since) call.onWorkIn?.(owner);
+  if (isItsOwn && call.kind === 'lock' && call.handlerSince === undefined) transaction.lock ??= call;
   call.hasAllowedStatement = true;
+  return undefined;
+}
+
+/**
+ * Handles a statement in a transaction that can outlast the call. The async context does not prove that the statement
+ * is the call's, because a shared queue runs one caller's task in the context of another. So it is refused only if a
+ * call awaits it. Otherwise it runs, and at most the call fails.
+ *
+ * @param isOfOtherContext whether the module follows the transaction, but the call is not in its async context
+ */
+function refusalOfOutlasting(
+  { owner, begunIn }: DriverTransaction,
+  call: WatchedCall,
+  isOfOtherContext: boolean,
+): Error | undefined {
+  const stack = asyncStack();
+  const problem = isOfOtherContext && call.kind === 'lock' ? USED_FROM_OUTSIDE : call.problemOfUse;
+  // The call that awaits the statement can then be that other one.
+  const hasOtherCall =
+    (begunIn !== undefined && !begunIn.hasEnded && !call.isWithin(begunIn)) ||
+    (isOfOtherContext && (owner as Transaction).kept.size > 0);
+  if (!hasOtherCall && WatchedCall.isOn(stack)) return call.refuse(problem);
+  // Prisma 7 sends all statements of one tick in the async context of the first.
+  if (stack.some((frame) => PRISMA_ADAPTER.test(frame.getFileName() ?? ''))) call.doubt(problem);
+  else if (!isOfOtherContext && !hasOtherCall) call.refuse(`${problem}. ${SHARED_QUEUE}`);
+  // A queue may have run the whole call in the context of another transaction.
+  else if (call.transaction !== undefined) call.doubt(problem);
   return undefined;
 }
 
@@ -53,14 +78,4 @@ export function refusalOfCommit({ owner, lock }: DriverTransaction): Error | und
   if (lock?.hasEnded && !lock.keepers.some(({ isOpen }) => isOpen) && !WatchedCall.current()?.isWithin(lock))
     return optionError(lock.callSite, LEFT_OPEN);
   return owner instanceof Transaction && owner.commitsInCallback ? owner.refusalOfCommit() : undefined;
-}
-
-/** Prisma 7 sends all statements of one tick in the async context of the first. */
-function isSentByPrisma7(): boolean {
-  // Bun lacks util.getCallSites().
-  const { stackTraceLimit } = Error;
-  Error.stackTraceLimit = 30;
-  const { stack = '' } = new Error();
-  Error.stackTraceLimit = stackTraceLimit;
-  return /@prisma[\\/]adapter-/.test(stack);
 }

@@ -33,21 +33,21 @@ export class WatchedCall {
   readonly coversSince: number;
   readonly kind: WatchedCallOptions['kind'];
   readonly callSite: string;
-  readonly isHandler: boolean;
+  /** Set for a handler: the moment before its first interceptor. */
+  readonly handlerSince: number | undefined;
   readonly stale: WatchedCallOptions['stale'];
   readonly onWorkIn: WatchedCallOptions['onWorkIn'];
   outer: WatchedCall | undefined = WatchedCall.current();
   hasEnded = false;
-  /** Whether Prisma 7 has sent a statement that would be refused if it were known to be this call's. */
-  hasDoubtfulStatement = false;
   /** Whether any statement in its async context was allowed without doubt. */
   hasAllowedStatement = false;
   #problem: string | undefined;
+  #doubt: string | undefined;
 
   private constructor({ kind, callSite, handler, stale, onWorkIn }: WatchedCallOptions) {
     this.kind = kind;
     this.callSite = callSite;
-    this.isHandler = handler !== undefined;
+    this.handlerSince = handler?.since;
     this.stale = stale;
     this.onWorkIn = onWorkIn;
     this.coversSince = Math.min(this.transaction?.outermost.since ?? this.since, handler?.since ?? this.since);
@@ -59,25 +59,41 @@ export class WatchedCall {
     return calls.get();
   }
 
+  /** Whether a stack trace shows that the body of some call runs or awaits its code. */
+  static isOn(stack: readonly NodeJS.CallSite[]): boolean {
+    return stack.some((frame) => frame.getFunctionName() === WatchedCall.runWatchedBody.name);
+  }
+
   /** Fails with the refusal of a statement, even if an ORM has wrapped it or the body has caught it. */
-  static async run<T>(options: WatchedCallOptions, body: () => T | PromiseLike<T>): Promise<T> {
+  static async runWatchedBody<T>(options: WatchedCallOptions, body: () => T | PromiseLike<T>): Promise<T> {
     const call = new WatchedCall(options);
     let result: T;
     try {
       result = await calls.run(call, () => Promise.resolve(body()));
     } catch (error) {
-      throw call.#problem === undefined ? error : call.refuse();
+      throw call.#problem === undefined ? error : call.refuse(call.#problem);
     } finally {
       call.hasEnded = true;
     }
-    // Prisma 7 batches another caller's statement only with one of this call's. Without any other, it was this call's.
-    if (call.#problem !== undefined || (call.hasDoubtfulStatement && !call.hasAllowedStatement)) throw call.refuse();
+    // Another caller's statement comes together with one of this call's. Without any other, it was this call's.
+    const problem = call.#problem ?? (call.hasAllowedStatement ? undefined : call.#doubt);
+    if (problem !== undefined) throw call.refuse(problem);
     return result;
   }
 
-  /** Returns a new error each time, because some libraries rewrite the message of a statement's error. */
-  refuse(problem = this.kind === 'lock' ? USED_UNFOLLOWED : RECORD_IN_TRANSACTION): LockOptionsError {
+  /** What is wrong with its use of a transaction that began before it. */
+  get problemOfUse(): string {
+    return this.kind === 'lock' ? USED_UNFOLLOWED : RECORD_IN_TRANSACTION;
+  }
+
+  /** Fails the call. Returns a new error each time, because some libraries rewrite the message of a statement's. */
+  refuse(problem: string): LockOptionsError {
     return optionError(this.callSite, (this.#problem ??= problem));
+  }
+
+  /** Notes a statement that may be another caller's. It fails the call only if that sends no allowed one. */
+  doubt(problem: string): void {
+    this.#doubt ??= problem;
   }
 
   isWithin(other: WatchedCall): boolean {

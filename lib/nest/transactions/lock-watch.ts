@@ -41,7 +41,7 @@ export class LockWatch {
     const { callSite, handler } = this.use;
     // A call in an inner transaction may also write through an outer one, whose keys must then not be lent.
     const onWorkIn = enclosingTransactions().length > 1 ? this.#addWriter.bind(this, lock) : undefined;
-    const outcome = WatchedCall.run({ kind: 'lock', callSite, handler, stale: this.#stale, onWorkIn }, () =>
+    const outcome = WatchedCall.runWatchedBody({ kind: 'lock', callSite, handler, stale: this.#stale, onWorkIn }, () =>
       body(lock),
     );
     const context = handler?.context;

@@ -204,7 +204,7 @@ export function everyLibrary({ dialect, address, direct, store, records, except 
   if (dialect !== 'sqlite') {
     const names = libraries.map(([name]) => name);
     // First, because the next leaves the drivers watched.
-    strangers(dialect, address);
+    strangers(dialect, address, names);
     statementCounts(dialect, address, names);
     bank(dialect, address, names);
     keptLocks(dialect, address, names);

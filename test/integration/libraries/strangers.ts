@@ -1,18 +1,23 @@
 import { describe, expect, it } from '@jest/globals';
+import Bottleneck from 'bottleneck';
+import { AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { promisify } from 'node:util';
 import type { DataSource } from 'typeorm';
 import { keepLocks, LockService } from '../../../lib/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
-import { Accounts, compileBank, sqlLedger } from '../../support/nest/withdrawals.js';
+import { Accounts, compileBank, ONCE, sqlLedger } from '../../support/nest/withdrawals.js';
 import { LIBRARIES, type Address, type RunSql } from '../../support/orms/libraries.mjs';
-import { ORMS } from '../../support/orms/transactions.mjs';
+import { ORMS, ormsAmong } from '../../support/orms/transactions.mjs';
+import { Gate, until } from '../../support/time.js';
 
 const UNFOLLOWED = /has used a transaction that began before it/;
+const FROM_OUTSIDE = /from outside its async context.*AsyncResource\.bind/;
+const COMMITTED = 'READ COMMITTED';
 const OLD_SNAPSHOT = /snapshot from before the lock/;
 
 /** Defines the tests of connections that locked and other code share. It needs the table `counter`. */
-export function strangers(dialect: 'postgres' | 'mysql', address: () => Address): void {
+export function strangers(dialect: 'postgres' | 'mysql', address: () => Address, names: readonly string[]): void {
   const cleanUps = useCleanUps();
 
   async function start<Tx>(name: string, query: (tx: Tx, text: string) => Promise<unknown[]>, connections = 12) {
@@ -96,6 +101,91 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address)
         const { locks } = await connect();
         await expect(locks.withLock('a', () => sql('SELECT 1'))).rejects.toThrow(UNFOLLOWED);
       });
+    });
+  });
+
+  const watched = names.filter(
+    (name) => !/mariadb|postgres\.js/.test(name) && (dialect !== 'mysql' || !/Prisma/.test(name)),
+  );
+
+  describe.each(ormsAmong(watched))('a shared queue under $name', ({ name, orm }) => {
+    /** Queues `second` while `first` runs, so that the queue starts it in the async context of `first`. */
+    async function inTurn(bind: <T extends () => unknown>(task: T) => T = (task) => task) {
+      const [queue, gate] = [new Bottleneck({ maxConcurrent: 1 }), new Gate()];
+      cleanUps.push(() => queue.disconnect());
+      const first = <T>(task: () => Promise<T>) => queue.schedule(bind(() => gate.pass().then(task)));
+      async function second<T>(task: () => Promise<T>): Promise<T> {
+        await gate.reached;
+        void until(() => queue.counts().QUEUED > 0).then(() => gate.open());
+        return await queue.schedule(bind(task));
+      }
+      return { ...(await start(name, orm.query)), first, second };
+    }
+
+    it.each([
+      ['fails a locked call that it runs in the context of another transaction', false],
+      ['keeps the lock of a task that is bound to its context', true],
+    ])('%s', async (_, isBound) => {
+      const { db, locks, accounts, first, second } = await inTurn(isBound ? AsyncResource.bind : undefined);
+      const [id, secondHasEnded] = [randomUUID(), Promise.withResolvers<unknown>()];
+      const withdraw = (tx: object) => locks.withLock(id, () => accounts.unlocked(tx, id));
+      const outcomes = [
+        orm.transaction(db, COMMITTED, (tx) =>
+          first(() => withdraw(tx)).finally(() => isBound || secondHasEnded.promise),
+        ),
+        orm.transaction(db, COMMITTED, (tx) => second(() => withdraw(tx))).catch(String),
+      ];
+      secondHasEnded.resolve(outcomes[1]);
+      expect(await Promise.all(outcomes)).toEqual(isBound ? ONCE : ['paid', expect.stringMatching(FROM_OUTSIDE)]);
+      expect(await orm.transaction(db, COMMITTED, (tx) => accounts.ledger.count(tx, id))).toBe(1);
+    });
+
+    /** Runs the statements of a stranger in the context of a locked call, which sends none. */
+    async function strangerInLock(transact: (db: any, body: (tx: object) => Promise<unknown>) => Promise<unknown>) {
+      const { db, locks, accounts, first, second } = await inTurn();
+      const [id, begun] = [randomUUID(), Promise.withResolvers<void>()];
+      const stranger = transact(db, (tx) => (begun.resolve(), second(() => accounts.unlocked(tx, id))));
+      await begun.promise;
+      const ended = Promise.allSettled([stranger]);
+      const call = locks.withLock('a', () => first(async () => 'done').finally(() => ended));
+      const outcomes = await Promise.all([stranger, call.catch(String)]);
+      return [...outcomes, await orm.transaction(db, COMMITTED, (tx) => accounts.ledger.count(tx, id))];
+    }
+
+    it('does not fail a stranger whose transaction is followed', async () => {
+      const [stranger, call, rows] = await strangerInLock((db, body) => orm.transaction(db, COMMITTED, body));
+      expect([stranger, rows]).toEqual(['paid', 1]);
+      // Prisma hides who awaits a statement.
+      expect(call).toEqual(name === 'Prisma' ? expect.stringMatching(FROM_OUTSIDE) : 'done');
+    });
+
+    const { begin } = orm;
+    if (begin === undefined) return;
+
+    it('does not fail a stranger whose transaction is manual, but the call', async () => {
+      const outcomes = await strangerInLock((db, body) =>
+        begin(db, COMMITTED).then(({ tx, commit }) => body(tx).finally(commit)),
+      );
+      expect(outcomes).toEqual(['paid', expect.stringMatching(/began before it.*AsyncResource\.bind/), 1]);
+    });
+  });
+
+  describe('a locked call that awaits its statement', () => {
+    it('writes nothing in a manual transaction, even if its caller commits', async () => {
+      const { sql, withdraw, accounts } = await connect();
+      const id = randomUUID();
+      await sql('BEGIN');
+      await expect(withdraw(id).finally(() => sql('COMMIT'))).rejects.toThrow(UNFOLLOWED);
+      expect(await accounts.ledger.count(sql, id)).toBe(0);
+    });
+
+    it('is refused in a followed transaction whose context it has lost', async () => {
+      const orm = ORMS['TypeORM']!;
+      const { db, locks, accounts } = await start('TypeORM', orm.query);
+      const outside = AsyncResource.bind((tx: object) =>
+        locks.withLock('a', () => accounts.ledger.count(db, 'a').then(() => accounts.unlocked(tx, randomUUID()))),
+      );
+      await expect(orm.transaction(db, COMMITTED, outside)).rejects.toThrow(FROM_OUTSIDE);
     });
   });
 

@@ -238,6 +238,20 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
       },
     );
 
+    it("of a route may use an interceptor's transaction from outside its async context", async () => {
+      const { sql, work } = await start();
+      const { post } = await serve(DistributedLock('a'), work, {
+        async intercept(_, next) {
+          // Nest binds the handler to the context of this call.
+          const handled = next.handle();
+          return of(
+            await keepLocks(() => sql('BEGIN').then(() => lastValueFrom(handled).finally(() => sql('COMMIT')))),
+          );
+        },
+      });
+      await post().expect(201, 'paid');
+    });
+
     it('of a route outlasts a commit that its interceptor does not await', async () => {
       const { sql, work } = await start();
       const order: string[] = [];
