@@ -1,6 +1,7 @@
 // Wraps the methods of one object, without changing its class.
 import { types } from 'node:util';
 import { fieldOf, hasMembers } from '../utils/members.js';
+import { isThenable } from '../utils/thenable.js';
 import { Changes } from './changes.js';
 
 export type Args = readonly unknown[];
@@ -59,6 +60,28 @@ export function derive(
     };
     const result = method(args);
     return types.isPromise(result) ? result.then(onResult) : onResult(result);
+  });
+}
+
+/**
+ * Returns what a method has returned, but lets it settle as `outcome` does. It can be more than a promise: that of Knex
+ * is an emitter, and that of postgres.js can be cancelled.
+ */
+export function settlingAs(returned: unknown, outcome: unknown): unknown {
+  const isPlain =
+    !isThenable(returned) || (types.isPromise(returned) && Object.getOwnPropertyNames(returned).length === 0);
+  if (isPlain || !types.isPromise(outcome)) return outcome;
+  return new Proxy(returned, {
+    get(target, name, proxy: unknown): unknown {
+      if (name === 'then' || name === 'catch' || name === 'finally') return outcome[name].bind(outcome);
+      const member: unknown = Reflect.get(target, name);
+      if (typeof member !== 'function' || name === 'constructor') return member;
+      // A chain of calls must not end at the original, whose caller would leave `outcome` unhandled.
+      return (...args: Args): unknown => {
+        const result: unknown = Reflect.apply(member, target, args);
+        return result === target ? proxy : result;
+      };
+    },
   });
 }
 

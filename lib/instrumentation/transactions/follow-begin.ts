@@ -4,7 +4,7 @@ import { Transaction } from '../../core/engine/transactions/transaction.js';
 import { isObject } from '../../core/options/index.js';
 import { isThenable } from '../../utils/thenable.js';
 import { runInOwnTransaction, type LeaveTransaction } from '../events/current-event.js';
-import { withCallback, type Args, type Around } from '../wrappers.js';
+import { settlingAs, withCallback, type Args, type Around } from '../wrappers.js';
 import { expectBegin } from './isolation.js';
 import { isOpenTransaction } from './open-transaction.js';
 
@@ -40,13 +40,16 @@ export function aroundBegin(defaultLevel?: () => unknown, leave?: LeaveTransacti
 }
 
 export function runAsTransaction(method: (args: Args) => unknown, args: Args, level?: unknown): unknown {
-  return Transaction.run((transaction) => {
+  let returned: unknown;
+  const outcome = Transaction.run((transaction) => {
     const noteBegin = expectBegin(level);
-    return method(
+    returned = method(
       withCallback(args, (callback, [tx]) => {
         noteBegin?.(tx);
         return transaction.runCallback(callback);
       }),
     );
+    return returned;
   });
+  return settlingAs(returned, outcome);
 }

@@ -1,7 +1,9 @@
 import { describe, expect, it } from '@jest/globals';
 import Bottleneck from 'bottleneck';
 import { AsyncResource } from 'node:async_hooks';
+import type { Knex } from 'knex';
 import { randomUUID } from 'node:crypto';
+import type { EventEmitter } from 'node:events';
 import { promisify } from 'node:util';
 import type { DataSource } from 'typeorm';
 import { keepLocks, LockService } from '../../../lib/index.js';
@@ -167,6 +169,33 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address,
         begin(db, COMMITTED).then(({ tx, commit }) => body(tx).finally(commit)),
       );
       expect(outcomes).toEqual(['paid', expect.stringMatching(/began before it.*AsyncResource\.bind/), 1]);
+    });
+  });
+
+  describe('a transaction of Knex', () => {
+    type Returned = PromiseLike<unknown> & EventEmitter & { asCallback(done: (error: unknown) => void): unknown };
+    const startKnex = async () => {
+      const started = await start('Knex', ORMS['Knex']!.query);
+      return { ...started, knex: started.db as unknown as Knex };
+    };
+
+    it('is an emitter, and keeps its locks until it is awaited, also on a copy', async () => {
+      const { knex, locks } = await startKnex();
+      for (const db of [knex, knex.withUserParams({})]) {
+        const queries: string[] = [];
+        const body = () => locks.withLock('a', () => undefined).then(() => locks.inspect('a'));
+        const transaction = db.transaction(body, { isolationLevel: 'read committed' }) as unknown as Returned;
+        expect(await transaction.on('query', ({ sql }) => queries.push(sql))).toBeDefined();
+        expect(await locks.inspect('a')).toBeUndefined();
+        expect(queries.at(-1)).toBe('COMMIT;');
+      }
+    });
+
+    it('passes its error to asCallback(), and to nobody else', async () => {
+      const { knex } = await startKnex();
+      const failure = new Error('declined');
+      const transaction = knex.transaction(() => Promise.reject(failure)) as unknown as Returned;
+      expect(await new Promise((resolve) => void transaction.asCallback(resolve))).toBe(failure);
     });
   });
 
