@@ -10,7 +10,7 @@ import { followKysely } from './libraries/kysely.js';
 import { followMikroOrm } from './libraries/mikro-orm.js';
 import { followMongodb } from './libraries/mongodb.js';
 import { followNestjsCls } from './libraries/nestjs-cls.js';
-import { followPostgresJs } from './libraries/postgres-js.js';
+import { followPostgresJs, isPostgresJs } from './libraries/postgres-js.js';
 import { followPrisma } from './libraries/prisma.js';
 import { followSequelize } from './libraries/sequelize.js';
 import { followTypeorm } from './libraries/typeorm.js';
@@ -76,6 +76,7 @@ export class Installation {
 
   /** Returns whether `db` belongs to a known library. */
   #followDatabase(db: Members): boolean {
+    if (isPostgresJs(db)) this.subscribe();
     if (!DATABASE_LIBRARIES.some((follow) => follow(db))) return false;
     // A library can load its driver late.
     if (!this.#followed.has(db)) this.watchDrivers();

@@ -39,7 +39,7 @@ export class Instrumenter implements StartupParticipant {
     return remove;
   }
 
-  /** Not earlier, because tests often leave a module open that they have only compiled. */
+  /** Earlier only for a provider that needs it, because tests often leave open a module that they have only compiled. */
   beforeInit(): void {
     this.installation?.subscribe();
   }

@@ -4,7 +4,8 @@ const UNRELATED = 'If the lock protects nothing that the transaction reads or wr
 
 const KEEP_LOCKS =
   'Wrap that transaction in keepLocks(() => …), from its begin to its commit, and on MySQL begin it with READ COMMITTED. ' +
-  "If it is the callback of a supported ORM, it is enough to make the ORM's instance a provider. " +
+  "If it is the callback of a supported ORM or of postgres.js 4, it is enough to make that library's instance a provider, " +
+  'unless the module has instrument: false. ' +
   UNRELATED;
 
 const IGNORE_SNAPSHOT =

@@ -17,7 +17,7 @@ import { fieldOf, hasMembers, unlessItThrows } from '../../utils/members.js';
 import type { CurrentRequest } from '../interceptors/current-request.js';
 
 /** The usual names of a transaction in options, a request or a repository. */
-const FIELDS = 'transaction tx trx session manager entityManager em queryRunner client connection db'.split(' ');
+const FIELDS = 'transaction tx trx session manager entityManager em queryRunner client connection db sql'.split(' ');
 
 export interface LockUse {
   readonly keys: readonly string[];
