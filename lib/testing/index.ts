@@ -1,3 +1,4 @@
+export { allowTestTransaction } from '../instrumentation/transactions/test-transactions.js';
 export type {
   ConformanceHooks,
   ConformanceRunner,

@@ -4,6 +4,7 @@ import { optionError } from '../../core/options/index.js';
 import { asyncStack } from '../../utils/async-stack.js';
 import type { DriverConnection } from './driver.js';
 import { LEFT_OPEN, OLD_SNAPSHOT, SHARED_QUEUE, USED_FROM_OUTSIDE } from './refusals.js';
+import { hasBegunInTest } from './test-transactions.js';
 import { WatchedCall } from './watched-call.js';
 
 const PRISMA_ADAPTER = /@prisma[\\/]adapter-/;
@@ -24,6 +25,7 @@ export interface DriverTransaction {
 }
 
 export function refusalOfWork(transaction: DriverTransaction, innermost: WatchedCall | undefined): Error | undefined {
+  if (hasBegunInTest(transaction)) return undefined;
   for (let call = innermost; call !== undefined; call = call.outer) {
     const refusal = call.hasEnded ? undefined : refusalForCall(transaction, call);
     if (refusal !== undefined) return refusal;

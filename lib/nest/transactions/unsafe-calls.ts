@@ -10,6 +10,7 @@ import {
 } from '../../instrumentation/transactions/isolation.js';
 import { isOpenTransaction } from '../../instrumentation/transactions/open-transaction.js';
 import { PASSED_UNFOLLOWED, RECORD_IN_TRANSACTION, UNSAFE_LEVEL } from '../../instrumentation/transactions/refusals.js';
+import { hasTestTransactions } from '../../instrumentation/transactions/test-transactions.js';
 import { executorOf } from '../../sql-access/executor.js';
 import { isMysqlConnection } from '../../sql-access/libraries/mysql2.js';
 import { MYSQL_STATUS } from '../../sql-access/results.js';
@@ -61,6 +62,7 @@ async function refuseIf(isUnsafe: Promise<unknown>, callSite: string, problem: s
 
 /** Includes the connections of mysql2, which may be in a transaction. */
 function transactionsIn(args: readonly unknown[]): object[] {
+  if (hasTestTransactions()) return [];
   const found: object[] = [];
   const add = (value: unknown): void => {
     if (hasMembers(value) && (isOpenTransaction(value) || isMysqlConnection(value))) found.push(value);

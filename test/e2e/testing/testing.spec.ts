@@ -352,7 +352,7 @@ describe('one application for all tests', () => {
 });
 
 it('matches the examples in docs/guides/testing.md', () => {
-  const [section] = readFileSync('docs/guides/testing.md', 'utf8').split('\n## A store of your own');
+  const [section] = readFileSync('docs/guides/testing.md', 'utf8').split('\n## A test that rolls back');
   const source = plain(readFileSync('test/e2e/testing/testing.spec.ts', 'utf8'));
   const examples = [...(section ?? '').matchAll(/```ts\n(.*?)```/gs)].map(([, example]) => example!);
   expect(examples.length).toBeGreaterThan(5);

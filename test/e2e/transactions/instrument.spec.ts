@@ -52,7 +52,9 @@ describe('instrument: false', () => {
 
   it('still refuses a transaction that is an argument', async () => {
     const { db, call } = await start({ instrument: false });
-    await expect(db.transaction().execute(call)).rejects.toThrow(/an argument is an open transaction.*keepLocks/);
+    await expect(db.transaction().execute(call)).rejects.toThrow(
+      /an argument is an open transaction.*keepLocks.*allowTestTransaction/,
+    );
   });
 });
 

@@ -49,7 +49,7 @@ const wholeFiles = all
   .filter(({ file }) => file !== 'docs/guides/testing.md');
 
 // Those before it are in a test that runs them: test/e2e/testing/testing.spec.ts.
-const [tested = ''] = readFileSync('docs/guides/testing.md', 'utf8').split('\n## A store of your own');
+const [tested = ''] = readFileSync('docs/guides/testing.md', 'utf8').split('\n## A test that rolls back');
 const parts = all
   .filter((example) => !wholeFiles.includes(example))
   .filter(({ file, code }) => file !== 'docs/guides/testing.md' || !tested.includes(code))

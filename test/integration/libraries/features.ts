@@ -17,6 +17,7 @@ import { transactionEvents } from './events.js';
 import { keptLocks } from './kept-locks.js';
 import { statementCounts } from './statement-counts.js';
 import { strangers } from './strangers.js';
+import { testTransactions } from './test-transactions.js';
 import { abandonedCalls, concurrentTransactions, newPools } from './transactions.js';
 import { watchedDrivers } from './watched-drivers.js';
 
@@ -210,6 +211,8 @@ export function everyLibrary({ dialect, address, direct, store, records, except 
     keptLocks(dialect, address, names);
     watchedDrivers(dialect, address, names);
     transactionEvents(dialect, address);
+    // Last, because it lasts for the rest of the file.
+    testTransactions(dialect, address, names);
 
     it('connects with settings whose password is not enumerable', async () => {
       const { host, port, user, password, database } = address();

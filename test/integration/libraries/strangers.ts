@@ -12,6 +12,7 @@ import { Accounts, compileBank, ONCE, sqlLedger } from '../../support/nest/withd
 import { LIBRARIES, type Address, type RunSql } from '../../support/orms/libraries.mjs';
 import { ORMS, ormsAmong } from '../../support/orms/transactions.mjs';
 import { Gate, until } from '../../support/time.js';
+import { isWatched } from './watched-drivers.js';
 
 const UNFOLLOWED = /has used a transaction that began before it/;
 const FROM_OUTSIDE = /from outside its async context.*AsyncResource\.bind/;
@@ -106,71 +107,70 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address,
     });
   });
 
-  const watched = names.filter(
-    (name) => !/mariadb|postgres\.js/.test(name) && (dialect !== 'mysql' || !/Prisma/.test(name)),
-  );
-
-  describe.each(ormsAmong(watched))('a shared queue under $name', ({ name, orm }) => {
-    /** Queues `second` while `first` runs, so that the queue starts it in the async context of `first`. */
-    async function inTurn(bind: <T extends () => unknown>(task: T) => T = (task) => task) {
-      const [queue, gate] = [new Bottleneck({ maxConcurrent: 1 }), new Gate()];
-      cleanUps.push(() => queue.disconnect());
-      const first = <T>(task: () => Promise<T>) => queue.schedule(bind(() => gate.pass().then(task)));
-      async function second<T>(task: () => Promise<T>): Promise<T> {
-        await gate.reached;
-        void until(() => queue.counts().QUEUED > 0).then(() => gate.open());
-        return await queue.schedule(bind(task));
+  describe.each(ormsAmong(names.filter((name) => isWatched(dialect, name))))(
+    'a shared queue under $name',
+    ({ name, orm }) => {
+      /** Queues `second` while `first` runs, so that the queue starts it in the async context of `first`. */
+      async function inTurn(bind: <T extends () => unknown>(task: T) => T = (task) => task) {
+        const [queue, gate] = [new Bottleneck({ maxConcurrent: 1 }), new Gate()];
+        cleanUps.push(() => queue.disconnect());
+        const first = <T>(task: () => Promise<T>) => queue.schedule(bind(() => gate.pass().then(task)));
+        async function second<T>(task: () => Promise<T>): Promise<T> {
+          await gate.reached;
+          void until(() => queue.counts().QUEUED > 0).then(() => gate.open());
+          return await queue.schedule(bind(task));
+        }
+        return { ...(await start(name, orm.query)), first, second };
       }
-      return { ...(await start(name, orm.query)), first, second };
-    }
 
-    it.each([
-      ['fails a locked call that it runs in the context of another transaction', false],
-      ['keeps the lock of a task that is bound to its context', true],
-    ])('%s', async (_, isBound) => {
-      const { db, locks, accounts, first, second } = await inTurn(isBound ? AsyncResource.bind : undefined);
-      const [id, secondHasEnded] = [randomUUID(), Promise.withResolvers<unknown>()];
-      const withdraw = (tx: object) => locks.withLock(id, () => accounts.unlocked(tx, id));
-      const outcomes = [
-        orm.transaction(db, COMMITTED, (tx) =>
-          first(() => withdraw(tx)).finally(() => isBound || secondHasEnded.promise),
-        ),
-        orm.transaction(db, COMMITTED, (tx) => second(() => withdraw(tx))).catch(String),
-      ];
-      secondHasEnded.resolve(outcomes[1]);
-      expect(await Promise.all(outcomes)).toEqual(isBound ? ONCE : ['paid', expect.stringMatching(FROM_OUTSIDE)]);
-      expect(await orm.transaction(db, COMMITTED, (tx) => accounts.ledger.count(tx, id))).toBe(1);
-    });
+      it.each([
+        ['fails a locked call that it runs in the context of another transaction', false],
+        ['keeps the lock of a task that is bound to its context', true],
+      ])('%s', async (_, isBound) => {
+        const { db, locks, accounts, first, second } = await inTurn(isBound ? AsyncResource.bind : undefined);
+        const [id, secondHasEnded] = [randomUUID(), Promise.withResolvers<unknown>()];
+        const withdraw = (tx: object) => locks.withLock(id, () => accounts.unlocked(tx, id));
+        const outcomes = [
+          orm.transaction(db, COMMITTED, (tx) =>
+            first(() => withdraw(tx)).finally(() => isBound || secondHasEnded.promise),
+          ),
+          orm.transaction(db, COMMITTED, (tx) => second(() => withdraw(tx))).catch(String),
+        ];
+        secondHasEnded.resolve(outcomes[1]);
+        expect(await Promise.all(outcomes)).toEqual(isBound ? ONCE : ['paid', expect.stringMatching(FROM_OUTSIDE)]);
+        expect(await orm.transaction(db, COMMITTED, (tx) => accounts.ledger.count(tx, id))).toBe(1);
+      });
 
-    /** Runs the statements of a stranger in the context of a locked call, which sends none. */
-    async function strangerInLock(transact: (db: any, body: (tx: object) => Promise<unknown>) => Promise<unknown>) {
-      const { db, locks, accounts, first, second } = await inTurn();
-      const [id, begun] = [randomUUID(), Promise.withResolvers<void>()];
-      const stranger = transact(db, (tx) => (begun.resolve(), second(() => accounts.unlocked(tx, id))));
-      await begun.promise;
-      const ended = Promise.allSettled([stranger]);
-      const call = locks.withLock('a', () => first(async () => 'done').finally(() => ended));
-      const outcomes = await Promise.all([stranger, call.catch(String)]);
-      return [...outcomes, await orm.transaction(db, COMMITTED, (tx) => accounts.ledger.count(tx, id))];
-    }
+      /** Runs the statements of a stranger in the context of a locked call, which sends none. */
+      async function strangerInLock(transact: (db: any, body: (tx: object) => Promise<unknown>) => Promise<unknown>) {
+        const { db, locks, accounts, first, second } = await inTurn();
+        const [id, begun] = [randomUUID(), Promise.withResolvers<void>()];
+        const stranger = transact(db, (tx) => (begun.resolve(), second(() => accounts.unlocked(tx, id))));
+        await begun.promise;
+        const ended = Promise.allSettled([stranger]);
+        const call = locks.withLock('a', () => first(async () => 'done').finally(() => ended));
+        const outcomes = await Promise.all([stranger, call.catch(String)]);
+        return [...outcomes, await orm.transaction(db, COMMITTED, (tx) => accounts.ledger.count(tx, id))];
+      }
 
-    it('does not fail a stranger whose transaction is followed', async () => {
-      const [stranger, call, rows] = await strangerInLock((db, body) => orm.transaction(db, COMMITTED, body));
-      expect([stranger, rows]).toEqual(['paid', 1]);
-      // Prisma hides who awaits a statement.
-      expect(call).toEqual(name === 'Prisma' ? expect.stringMatching(FROM_OUTSIDE) : 'done');
-    });
+      it('does not fail a stranger whose transaction is followed', async () => {
+        const [stranger, call, rows] = await strangerInLock((db, body) => orm.transaction(db, COMMITTED, body));
+        expect([stranger, rows]).toEqual(['paid', 1]);
+        // Prisma hides who awaits a statement.
+        expect(call).toEqual(name === 'Prisma' ? expect.stringMatching(FROM_OUTSIDE) : 'done');
+      });
 
-    const { begin } = orm;
-    if (begin === undefined) return;
+      const { begin } = orm;
+      if (begin === undefined) return;
 
-    it('does not fail a stranger whose transaction is manual, but the call', async () => {
-      const outcomes = await strangerInLock((db, body) =>
-        begin(db, COMMITTED).then(({ tx, commit }) => body(tx).finally(commit)),
-      );
-      expect(outcomes).toEqual(['paid', expect.stringMatching(/began before it.*AsyncResource\.bind/), 1]);
-    });
-  });
+      it('does not fail a stranger whose transaction is manual, but the call', async () => {
+        const outcomes = await strangerInLock((db, body) =>
+          begin(db, COMMITTED).then(({ tx, commit }) => body(tx).finally(commit)),
+        );
+        expect(outcomes).toEqual(['paid', expect.stringMatching(/began before it.*AsyncResource\.bind/), 1]);
+      });
+    },
+  );
 
   describe('a transaction of Knex', () => {
     type Returned = PromiseLike<unknown> & EventEmitter & { asCallback(done: (error: unknown) => void): unknown };

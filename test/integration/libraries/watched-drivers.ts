@@ -21,12 +21,13 @@ const UNFOLLOWED = /has used a transaction that began before it.*keepLocks.*prov
 const OLD_SNAPSHOT = /snapshot from before the lock.*READ COMMITTED.*ignoreSnapshot/;
 const COMMITTED = 'READ COMMITTED';
 
+export const isWatched = (dialect: 'postgres' | 'mysql', name: string): boolean =>
+  !/mariadb|postgres\.js/.test(name) && (dialect !== 'mysql' || !/Prisma/.test(name));
+
 /** Defines the tests of transactions that a locked body uses without passing them. It needs the table `counter`. */
 export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Address, names: readonly string[]): void {
   const ledgerOf = sqlLedger(address);
   const open = (name: string) => LIBRARIES[dialect][name]!(address());
-  const isWatched = (name: string) =>
-    !/mariadb|postgres\.js/.test(name) && (dialect !== 'mysql' || !/Prisma/.test(name));
 
   describe.each(ormsAmong(names))('a lock that does not receive its transaction of $name', ({ name, orm }) => {
     let provided: Opened;
@@ -70,10 +71,12 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
       });
 
     it('is refused at SERIALIZABLE only if a snapshot can be older', async () => {
-      const refused = expect.stringMatching(isWatched(name) ? OLD_SNAPSHOT : /SERIALIZABLE.*READ COMMITTED/);
+      const refused = expect.stringMatching(isWatched(dialect, name) ? OLD_SNAPSHOT : /SERIALIZABLE.*READ COMMITTED/);
       const isSafe = dialect === 'mysql';
       expect(await atSerializable({}, true).catch(String)).toEqual(isSafe ? ONCE : refused);
-      expect(await atSerializable({}, false).catch(String)).toEqual(isSafe || isWatched(name) ? ONCE : refused);
+      expect(await atSerializable({}, false).catch(String)).toEqual(
+        isSafe || isWatched(dialect, name) ? ONCE : refused,
+      );
       expect(await atSerializable({ ignoreSnapshot: true }, true)).toEqual(ONCE);
     });
 
@@ -87,7 +90,7 @@ export function watchedDrivers(dialect: 'postgres' | 'mysql', address: () => Add
         await expect(late).rejects.toThrow(/REPEATABLE READ.*READ COMMITTED/);
       });
     }
-    if (!isWatched(name)) return;
+    if (!isWatched(dialect, name)) return;
 
     it('is refused if the library is no provider, as is an idempotent call', async () => {
       const id = randomUUID();
