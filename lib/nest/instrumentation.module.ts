@@ -39,7 +39,7 @@ export class Instrumenter implements StartupParticipant {
     return remove;
   }
 
-  /** Earlier only for a provider that needs it, because tests often leave open a module that they have only compiled. */
+  /** Earlier only if a provider needs it: a subscription would keep each test's unclosed module in memory. */
   beforeInit(): void {
     this.installation?.subscribe();
   }

@@ -1,7 +1,6 @@
 // From version 4, postgres.js runs each transaction in a diagnostics channel, so none of its instances is wrapped.
 import { tracingChannel } from 'node:diagnostics_channel';
 import { Transaction, TransactionScope } from '../../core/engine/transactions/transaction.js';
-import type { Members } from '../../utils/members.js';
 import { stepsOf } from '../transactions/steps.js';
 
 const { start, asyncStart } = tracingChannel<{ readonly mode: string }, unknown>('postgres:transaction');
@@ -32,7 +31,7 @@ function onEnd(message: unknown): void {
   if (open.delete(message) && open.size === 0) queries.unsubscribe(onQuery);
 }
 
-export const isPostgresJs = (sql: Members): boolean =>
+export const isPostgresJs = (sql: object): boolean =>
   typeof sql === 'function' && Object.hasOwn(sql, 'begin') && Object.hasOwn(sql, 'unsafe');
 
 let applications = 0;

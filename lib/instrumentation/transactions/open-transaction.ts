@@ -5,7 +5,7 @@ const isOpenInMongodb = (session: Members): boolean =>
   inherits(session, 'inTransaction', 'endSession') && call(session, 'inTransaction') === true;
 
 /** Only the `sql` of a transaction has `savepoint()`. It does not reveal whether it has ended. */
-const isOpenInPostgresJs = (sql: Members): boolean =>
+const isOpenInPostgresJs = (sql: object): boolean =>
   typeof sql === 'function' && Object.hasOwn(sql, 'savepoint') && Object.hasOwn(sql, 'unsafe');
 
 export const isOpenTransaction = (db: unknown): boolean =>

@@ -33,8 +33,14 @@ export interface Report {
   readonly refusals: readonly boolean[];
 }
 
+/** A result of pg, a header of mysql2, or one of its rows. */
+type Result = Partial<pg.QueryResult> & { readonly serverStatus?: number };
+
 interface Connection {
-  query(text: unknown, done?: (error: Error | null, result: any) => void): unknown;
+  /** Only pg has these. */
+  readonly readyForQuery: boolean;
+  getTransactionStatus(): string;
+  query(text: unknown, done?: (error: Error | null, result: Result) => void): unknown;
   release(): void;
 }
 
@@ -43,7 +49,8 @@ const isMysql = dialect === 'mysql';
 const pool = isMysql
   ? mysql.createPool({ uri: url, connectionLimit: 1, multipleStatements: true })
   : new pg.Pool({ connectionString: url, max: 1 });
-const connect = promisify((pool as any)[isMysql ? 'getConnection' : 'connect'].bind(pool)) as () => Promise<Connection>;
+const connect = () =>
+  (pool instanceof pg.Pool ? pool.connect() : promisify(pool.getConnection.bind(pool))()) as Promise<Connection>;
 
 @Module({ imports: hasPackage ? [LockModule.forRoot({ store: memoryStore({ singleProcess: true }) })] : [] })
 class AppModule {}
@@ -51,14 +58,14 @@ class AppModule {}
 const app = await NestFactory.createApplicationContext(AppModule, { logger: false, abortOnError: false });
 const locked = <T>(body: () => Promise<T>) => (hasPackage ? app.get(LockService).withLock('a', body) : body());
 
-const send = (connection: Connection, text: string): Promise<any> =>
+const send = (connection: Connection, text: string): Promise<Result> =>
   new Promise((resolve, reject) =>
     connection.query(text, (error, result) => (error ? reject(error) : resolve(result))),
   );
 const codeOf = (error: { code?: string }) => error.code ?? String(error);
 
 /** Leaves out what differs between two runs, such as the types' IDs. */
-function summaryOf(result: any): unknown {
+function summaryOf(result: Result | Result[]): unknown {
   if (Array.isArray(result)) return result.map(summaryOf);
   return isMysql ? (result.serverStatus ?? result) : [result.command, result.rowCount, result.rows];
 }
@@ -85,7 +92,7 @@ function run({ statements, style }: Use): Promise<unknown[]> {
 
 async function isOpenOnServer(connection: Connection): Promise<boolean> {
   const reply = await send(connection, isMysql ? 'DO 0' : '');
-  return isMysql ? (reply.serverStatus & 1) === 1 : (connection as any).getTransactionStatus() !== 'I';
+  return isMysql ? (reply.serverStatus! & 1) === 1 : connection.getTransactionStatus() !== 'I';
 }
 
 const commands = {
@@ -94,7 +101,7 @@ const commands = {
     for (const use of uses) results.push(await (use.isLocked ? locked(() => run(use)).catch(codeOf) : run(use)));
     return withConnection(async (connection) => {
       // pg reports an error before the state that follows it.
-      if (!isMysql && !(connection as any).readyForQuery) await once(connection as never, 'drain');
+      if (!isMysql && !connection.readyForQuery) await once(connection as never, 'drain');
       const isRefused = async () =>
         (await locked(() => send(connection, isMysql ? 'DO 1' : 'SELECT 1')).catch(codeOf)) === 'LOCK_OPTIONS';
       const report = {

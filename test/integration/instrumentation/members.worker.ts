@@ -38,7 +38,7 @@ const CHANNELS = {
   'servers http.server.response.finish': 'http.server.response.finish',
 };
 
-const databases: Record<string, any> = {
+const databases: Record<string, unknown> = {
   Mongoose: mongoose.createConnection(),
   MongoClient: new MongoClient('mongodb://127.0.0.1:1'),
 };
@@ -97,7 +97,7 @@ const valuesOf = (object: unknown): unknown[] =>
 /** Leaves out plain objects, anonymous classes, and the proxies of nestjs-cls, which throw outside a request. */
 function providers(app: INestApplicationContext): [string, unknown][] {
   const wrappers = [...app.get(ModulesContainer).values()].flatMap((module) => [...module.providers.values()]);
-  return [...new Set<any>(wrappers.map(({ instance }) => instance))]
+  return [...new Set(wrappers.map(({ instance }) => instance as { readonly subject$?: unknown }))]
     .filter((instance) => !types.isProxy(instance) && !Object.values(databases).includes(instance))
     .filter((instance) => !['', 'Object'].includes(instance?.constructor?.name ?? ''))
     .flatMap((instance) =>
@@ -109,16 +109,20 @@ function providers(app: INestApplicationContext): [string, unknown][] {
 }
 
 function membersOf(app: INestApplicationContext): Members {
-  const { TypeORM, Prisma, MikroORM, Kysely, MongoClient: client } = databases;
+  const member = (name: string, key: string): unknown => Reflect.get(databases[name] as object, key);
+  const resultOf = (name: string, method: string, ...args: unknown[]): [string, unknown] => [
+    name,
+    Reflect.apply(member(name, method) as () => unknown, databases[name], args),
+  ];
   const objects: [string, unknown][] = [
     ...Object.entries(databases),
     // Its Proxy does not list them.
-    ['Prisma', { $transaction: Prisma.$transaction }],
-    ['TypeORM', TypeORM.manager],
-    ['TypeORM', TypeORM.createQueryRunner()],
-    ['MikroORM', MikroORM.getConnection()],
-    ['Kysely', Kysely.withSchema('other')],
-    ['MongoClient', client.startSession()],
+    ['Prisma', { $transaction: member('Prisma', '$transaction') }],
+    ['TypeORM', member('TypeORM', 'manager')],
+    resultOf('TypeORM', 'createQueryRunner'),
+    resultOf('MikroORM', 'getConnection'),
+    resultOf('Kysely', 'withSchema', 'other'),
+    resultOf('MongoClient', 'startSession'),
     ...providers(app),
     ...loadedClasses(),
   ];

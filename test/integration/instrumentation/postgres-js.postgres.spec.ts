@@ -9,17 +9,22 @@ import { PostgresServer } from '../../../tools/servers/postgres-server.js';
 import { useCleanUps, useServer } from '../../support/clean-ups.js';
 import { Accounts, compileBank, ONCE, race, sqlLedger } from '../../support/nest/withdrawals.js';
 
+interface Cancellable {
+  signal(signal: AbortSignal): Promise<unknown>;
+}
+
 const server = useServer(() => PostgresServer.start());
 const cleanUps = useCleanUps();
 
 beforeAll(() => server().query('CREATE TABLE counter (id text PRIMARY KEY, value int)'));
 
-async function compile(connect: unknown, provide = (sql: postgres.Sql): unknown => sql) {
+async function compile(connect: unknown, provide: 'sql' | 'drizzle' = 'sql') {
   const sql = (connect as typeof postgres)(server().url);
   cleanUps.push(() => sql.end());
-  const db: any = provide(sql);
-  const ledger = sqlLedger(() => ({}))((tx: any, text) => (tx.sql ?? tx).unsafe?.(text) ?? tx.execute(text));
-  const app = await compileBank(ledger, { providers: [{ provide: 'db', useValue: db }] });
+  const db = drizzle({ client: sql });
+  type Tx = Partial<Pick<postgres.Sql, 'unsafe'>> & Pick<typeof db, 'execute'>;
+  const ledger = sqlLedger(() => ({}))(async (tx: Tx, text) => (await tx.unsafe?.(text)) ?? tx.execute(text));
+  const app = await compileBank(ledger, { providers: [{ provide: 'db', useValue: provide === 'sql' ? sql : db }] });
   cleanUps.push(() => app.close());
   return { app, sql, db, accounts: app.get(Accounts) };
 }
@@ -51,7 +56,7 @@ describe('postgres.js 3', () => {
   });
 
   it('a lock lasts until the commit of Drizzle', async () => {
-    const { app, db, accounts } = await compile(postgres3, (client) => drizzle({ client }));
+    const { app, db, accounts } = await compile(postgres3, 'drizzle');
     const outcomes = race(app, (id, beforeCommit) =>
       db.transaction((tx: unknown) => accounts.withdraw(tx, id).finally(beforeCommit)),
     );
@@ -69,8 +74,10 @@ describe('postgres.js 4', () => {
   });
 
   it('a transaction of Drizzle keeps the methods of its promise', async () => {
-    const { db } = await compile(postgres, (client) => drizzle({ client }));
+    const { db } = await compile(postgres, 'drizzle');
     const declined = db.transaction(() => Promise.reject(new Error('declined')));
-    await expect(declined.signal(new AbortController().signal)).rejects.toThrow('declined');
+    await expect((declined as typeof declined & Cancellable).signal(new AbortController().signal)).rejects.toThrow(
+      'declined',
+    );
   });
 });

@@ -9,7 +9,7 @@ import type { DataSource } from 'typeorm';
 import { keepLocks, LockService } from '../../../lib/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { Accounts, compileBank, ONCE, sqlLedger } from '../../support/nest/withdrawals.js';
-import { LIBRARIES, type Address, type RunSql } from '../../support/orms/libraries.mjs';
+import { LIBRARIES, type Address, type Opened, type RunSql } from '../../support/orms/libraries.mjs';
 import { ORMS, ormsAmong } from '../../support/orms/transactions.mjs';
 import { Gate, until } from '../../support/time.js';
 import { isWatched } from './watched-drivers.js';
@@ -37,7 +37,8 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address,
     const started = await start(dialect === 'mysql' ? 'mysql2 with callbacks' : 'pg', (sql: RunSql, text) => sql(text));
     const connection = started.library.notTransactions![0] as { query(text: string, done: () => void): void };
     const send = promisify(connection.query.bind(connection));
-    const sql: RunSql = (text) => send(text).then((result: any) => result.rows ?? result);
+    const sql: RunSql = (text) =>
+      send(text).then((result: unknown) => ((result as { rows?: unknown }).rows ?? result) as never);
     const withdraw = (id: string = randomUUID()) =>
       started.locks.withLock(id, () => started.accounts.unlocked(sql, id));
     return { ...started, connection, sql, withdraw };
@@ -142,10 +143,12 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address,
       });
 
       /** Runs the statements of a stranger in the context of a locked call, which sends none. */
-      async function strangerInLock(transact: (db: any, body: (tx: object) => Promise<unknown>) => Promise<unknown>) {
+      async function strangerInLock(
+        transact: (db: Opened['db'], body: (tx: object) => Promise<unknown>) => Promise<unknown>,
+      ) {
         const { db, locks, accounts, first, second } = await inTurn();
-        const [id, begun] = [randomUUID(), Promise.withResolvers<void>()];
-        const stranger = transact(db, (tx) => (begun.resolve(), second(() => accounts.unlocked(tx, id))));
+        const [id, begun] = [randomUUID(), Promise.withResolvers<unknown>()];
+        const stranger = transact(db, (tx) => (begun.resolve(tx), second(() => accounts.unlocked(tx, id))));
         await begun.promise;
         const ended = Promise.allSettled([stranger]);
         const call = locks.withLock('a', () => first(async () => 'done').finally(() => ended));
@@ -235,7 +238,9 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address,
       const insert = (index: number, id: string) => both[index]!.sql(`INSERT INTO counter VALUES ('${id}', 1)`);
       for (const index of [0, 1]) await insert(index, ids[index]!);
       const errors = await Promise.all(
-        [0, 1].map((index) => insert(index, ids[1 - index]!).catch(({ errno }) => errno)),
+        [0, 1].map((index) =>
+          insert(index, ids[1 - index]!).catch((error: unknown) => (error as { errno: number }).errno),
+        ),
       );
       const victim = errors.indexOf(1213);
       await both[1 - victim]!.sql('ROLLBACK');

@@ -49,11 +49,11 @@ export function testTransactions(
 
     it('is allowed outside its callback', async () => {
       const { db, expectAllowed } = await start();
-      const [begun, tested] = [Promise.withResolvers<object>(), Promise.withResolvers<void>()];
+      const [begun, tested] = [Promise.withResolvers<object>(), Promise.withResolvers<undefined>()];
       const ended = orm.transaction(db, undefined, (tx) => (begun.resolve(tx), tested.promise));
       const tx = await begun.promise;
       allowTestTransaction();
-      await expectAllowed(tx).finally(() => (tested.resolve(), ended));
+      await expectAllowed(tx).finally(() => (tested.resolve(undefined), ended));
     });
 
     const { begin } = orm;
