@@ -60,16 +60,17 @@ function refusalOfOutlasting(
   call: WatchedCall,
   isOfOtherContext: boolean,
 ): Error | undefined {
-  const stack = asyncStack();
+  const hasBegunInOtherCall = begunIn !== undefined && !begunIn.hasEnded && !call.isWithin(begunIn);
+  // A followed transaction with a lock of its own has most likely sent the statement itself.
+  if (isOfOtherContext && (hasBegunInOtherCall || (owner as Transaction).kept.size > 0)) return undefined;
   const problem = isOfOtherContext && call.kind === 'lock' ? USED_FROM_OUTSIDE : call.problemOfUse;
-  // The call that awaits the statement can then be that other one.
-  const hasOtherCall =
-    (begunIn !== undefined && !begunIn.hasEnded && !call.isWithin(begunIn)) ||
-    (isOfOtherContext && (owner as Transaction).kept.size > 0);
-  if (!hasOtherCall && WatchedCall.isOn(stack)) return call.refuse(problem);
+  const stack = asyncStack();
+  // The stack does not show which call awaits the statement.
+  if (!hasBegunInOtherCall && WatchedCall.isOn(stack)) return call.refuse(problem);
   // Prisma 7 sends all statements of one tick in the async context of the first.
-  if (stack.some((frame) => PRISMA_ADAPTER.test(frame.getFileName() ?? ''))) call.doubt(problem);
-  else if (!isOfOtherContext && !hasOtherCall) call.refuse(`${problem}. ${SHARED_QUEUE}`);
+  const isBatched = stack.some((frame) => PRISMA_ADAPTER.test(frame.getFileName() ?? ''));
+  if (isBatched || hasBegunInOtherCall) call.doubt(problem);
+  else if (!isOfOtherContext) call.refuse(`${problem}. ${SHARED_QUEUE}`);
   // A queue may have run the whole call in the context of another transaction.
   else if (call.transaction !== undefined) call.doubt(problem);
   return undefined;

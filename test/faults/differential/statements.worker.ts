@@ -50,7 +50,9 @@ const pool = isMysql
   ? mysql.createPool({ uri: url, connectionLimit: 1, multipleStatements: true })
   : new pg.Pool({ connectionString: url, max: 1 });
 const connect = () =>
-  (pool instanceof pg.Pool ? pool.connect() : promisify(pool.getConnection.bind(pool))()) as Promise<Connection>;
+  (pool instanceof pg.Pool
+    ? pool.connect()
+    : promisify(pool.getConnection.bind(pool))()) as unknown as Promise<Connection>;
 
 @Module({ imports: hasPackage ? [LockModule.forRoot({ store: memoryStore({ singleProcess: true }) })] : [] })
 class AppModule {}

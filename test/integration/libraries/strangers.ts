@@ -142,6 +142,19 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address,
         expect(await orm.transaction(db, COMMITTED, (tx) => accounts.ledger.count(tx, id))).toBe(1);
       });
 
+      it('fails no call whose statements it runs in the context of another locked transaction', async () => {
+        const { db, locks, accounts, first, second } = await inTurn();
+        const isLocked = Promise.withResolvers<unknown>();
+        const queued = orm.transaction(db, COMMITTED, (tx) =>
+          locks.withLock('b', () => (isLocked.resolve(tx), second(() => accounts.unlocked(tx, randomUUID())))),
+        );
+        await isLocked.promise;
+        const running = orm.transaction(db, COMMITTED, () =>
+          locks.withLock('a', () => first(() => Promise.resolve()).then(() => queued)),
+        );
+        expect(await Promise.all([queued, running])).toEqual(['paid', 'paid']);
+      });
+
       /** Runs the statements of a stranger in the context of a locked call, which sends none. */
       async function strangerInLock(
         transact: (db: Opened['db'], body: (tx: object) => Promise<unknown>) => Promise<unknown>,
@@ -209,6 +222,19 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address,
       await sql('BEGIN');
       await expect(withdraw(id).finally(() => sql('COMMIT'))).rejects.toThrow(UNFOLLOWED);
       expect(await accounts.ledger.count(sql, id)).toBe(0);
+    });
+
+    it('fails in the manual transaction of another locked call', async () => {
+      const { sql, locks, withdraw } = await connect();
+      const outside = AsyncResource.bind(() => withdraw());
+      const call = locks.withLock('a', () =>
+        sql('BEGIN').then(() =>
+          outside()
+            .catch(String)
+            .finally(() => sql('ROLLBACK')),
+        ),
+      );
+      expect(await call).toMatch(UNFOLLOWED);
     });
 
     it('is refused in a followed transaction whose context it has lost', async () => {
