@@ -82,7 +82,12 @@ describe('module options', () => {
       handOff: { max: 100, time: 25 },
       instance: expect.stringMatching(/:\d+$/),
     });
-    expect(resolved.defaults).toEqual({ ...DEFAULT_LOCK_OPTIONS, store: 'default', isWaitSet: false });
+    expect(resolved.defaults).toEqual({
+      ...DEFAULT_LOCK_OPTIONS,
+      store: 'default',
+      isWaitSet: false,
+      refusesEnabledLocks: false,
+    });
   });
 
   it('determine the default store', () => {
