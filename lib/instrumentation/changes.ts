@@ -18,6 +18,12 @@ export class Changes {
     return (Changes.current ??= new Changes());
   }
 
+  /** Postpones the end of the current changes until the returned function is called. */
+  static keep(): () => void {
+    const changes = Changes.retain();
+    return () => changes.release();
+  }
+
   /** A wrapper that could not be removed must only pass its calls on once this is `false`. */
   get isActive(): boolean {
     return Changes.current === this;

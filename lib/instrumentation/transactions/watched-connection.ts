@@ -1,4 +1,6 @@
+import { Transaction } from '../../core/engine/transactions/transaction.js';
 import { nextMoment } from '../../utils/moment.js';
+import { Changes } from '../changes.js';
 import type { ConnectionState, DriverConnection } from './driver.js';
 import { currentOwner } from './owner.js';
 import { refusalOfCommit, refusalOfWork, type DriverTransaction } from './statement-checks.js';
@@ -132,6 +134,9 @@ export class WatchedConnection {
 
   #setOpen(transaction: DriverTransaction): void {
     this.#open = transaction;
-    if (transaction.owner) connectionsOfOwner.getOrInsertComputed(transaction.owner, () => new Set()).add(this);
+    const { owner } = transaction;
+    if (owner) connectionsOfOwner.getOrInsertComputed(owner, () => new Set()).add(this);
+    // Only the watch can stop the commit in keepLocks(), and a shutdown that does not wait for it revokes its locks.
+    if (owner instanceof Transaction && owner.isOpen && owner.commitsInCallback) owner.onEnd ??= Changes.keep();
   }
 }

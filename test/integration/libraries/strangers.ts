@@ -7,6 +7,7 @@ import type { EventEmitter } from 'node:events';
 import { promisify } from 'node:util';
 import type { DataSource } from 'typeorm';
 import { keepLocks, LockService } from '../../../lib/index.js';
+import { watchedDrivers } from '../../../lib/instrumentation/index.js';
 import { useCleanUps } from '../../support/clean-ups.js';
 import { Accounts, compileBank, ONCE, sqlLedger } from '../../support/nest/withdrawals.js';
 import { LIBRARIES, type Address, type Opened, type RunSql } from '../../support/orms/libraries.mjs';
@@ -27,9 +28,9 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address,
     const library = await LIBRARIES[dialect][name]!({ ...address(), connections });
     cleanUps.push(() => library.close());
     const providers = [{ provide: 'db', useValue: library.db }];
-    const app = await (await compileBank(sqlLedger(address)(query), { providers })).init();
+    const app = await (await compileBank(sqlLedger(address)(query), { providers }, { shutdownTimeout: 0 })).init();
     cleanUps.push(() => app.close());
-    return { library, db: library.db, locks: app.get(LockService), accounts: app.get(Accounts) };
+    return { app, library, db: library.db, locks: app.get(LockService), accounts: app.get(Accounts) };
   }
 
   /** Returns a connection of the driver. */
@@ -58,6 +59,23 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address,
       expect(await orm.transaction(db, undefined, (tx) => accounts.unlocked(tx, id))).toBe('paid');
       expect(await accounts.ledger.count(db, id)).toBe(1);
     });
+  });
+
+  it('keepLocks() rolls back after the shutdown has revoked its lock, and the driver is then restored', async () => {
+    const { app, sql, withdraw, accounts } = await connect();
+    const id = randomUUID();
+    const close = AsyncResource.bind(() => app.close());
+    const checkout = keepLocks(
+      async () => {
+        await sql('BEGIN').then(() => withdraw(id));
+        await close();
+        await sql('COMMIT');
+      },
+      { isolationLevel: COMMITTED },
+    );
+    await expect(checkout).rejects.toMatchObject({ code: 'LOCK_LOST', rolledBack: true });
+    expect(await accounts.ledger.count(sql, id)).toBe(0);
+    expect(watchedDrivers().size).toBe(0);
   });
 
   describe('a statement with a comment', () => {

@@ -81,6 +81,8 @@ export class Transaction implements Keeper {
   isolationLevel: string | undefined;
   /** Whether an error at the end of its callback comes too late for a rollback. */
   commitsInCallback = false;
+  /** Called at its end, before its keys are released. */
+  onEnd: (() => void) | undefined;
   #ended: PromiseWithResolvers<unknown> | undefined;
 
   /** Resolves when it has ended, and has released its keys. Must be read while it is open. */
@@ -139,6 +141,7 @@ export class Transaction implements Keeper {
   }
 
   end(): Promise<unknown> | undefined {
+    if (this.isOpen) this.onEnd?.();
     this.isOpen = false;
     while (this.outer?.transaction.isOpen === false) this.outer = this.outer.transaction.outer;
     const parent = this.outer?.transaction;
