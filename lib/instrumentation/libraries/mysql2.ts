@@ -4,11 +4,13 @@ import { withCurrentValues } from '../../utils/async-context.js';
 import { prototypeWith } from '../../utils/members.js';
 import type { ConnectionState, Driver } from '../transactions/driver.js';
 import { MysqlHistory } from '../transactions/mysql-history.js';
-import { stepsOf } from '../transactions/steps.js';
+import { isDataQuery, stepsOf } from '../transactions/steps.js';
 import { WatchedConnection, type Refusal } from '../transactions/watched-connection.js';
 import { wrap } from '../wrappers.js';
 
 const DEADLOCK = 1213;
+/** A row newer than the snapshot, a lock wait timeout and a full lock table. They roll back under some settings. */
+const MAY_ROLL_BACK = [1020, 1205, 1206];
 
 interface Mysql2Connection {
   /** Both are private. Older versions have the status only in their replies. */
@@ -76,14 +78,15 @@ class Mysql2Watch {
     if (refusal !== undefined) return refusal;
     this.#history.note(sql, steps);
     if (steps.some(({ kind }) => kind === 'commit' || kind === 'rollback')) this.#repliedStatus = undefined;
-    this.#watchReply(command);
+    this.#watchReply(command, sql);
     return undefined;
   }
 
-  #watchReply(command: Command): void {
+  #watchReply(command: Command, sql: string): void {
     const number = (this.#sent += 1);
     const onReply = (error: unknown, header?: unknown): void => {
-      this.#noteReply(error, header);
+      if (error) this.#noteError(error, sql);
+      else this.#noteSuccess(header);
       this.#watched.onReply(this.#state, number === this.#sent);
     };
     const { onResult } = command;
@@ -100,11 +103,18 @@ class Mysql2Watch {
     });
   }
 
-  /** An error has no flags. Only a deadlock always rolls back: other errors depend on the statement or on a setting. */
-  #noteReply(error: unknown, header: unknown): void {
-    const { serverStatus = this.connection.serverStatus } = Object(header) as Mysql2Connection;
-    if (error) this.#stateAfterError = (error as { readonly errno?: number }).errno === DEADLOCK ? 'idle' : 'unknown';
-    else if (serverStatus !== undefined) [this.#repliedStatus, this.#stateAfterError] = [serverStatus, undefined];
+  #noteSuccess(header: unknown): void {
+    // The last row of a result can have a column of that name.
+    const isHeader = (Object(header) as { constructor?: { name: string } }).constructor?.name === 'ResultSetHeader';
+    const { serverStatus } = isHeader ? (header as Mysql2Connection) : this.connection;
+    if (serverStatus !== undefined) [this.#repliedStatus, this.#stateAfterError] = [serverStatus, undefined];
+  }
+
+  /** An error has no flags. A statement such as `CREATE TABLE` commits even if it fails. */
+  #noteError(error: unknown, sql: string): void {
+    const { errno = 0 } = error as { readonly errno?: number };
+    if (errno === DEADLOCK) this.#stateAfterError = 'idle';
+    else if (MAY_ROLL_BACK.includes(errno) || !isDataQuery(sql, 'mysql')) this.#stateAfterError = 'unknown';
   }
 
   get #status(): number | undefined {

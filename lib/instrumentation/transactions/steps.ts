@@ -36,6 +36,10 @@ export function stepsOf(sql: unknown, dialect: ServerDialect): readonly Step[] {
   return statements.length > 1 ? steps.map((step) => ({ ...step, isOpaque: true })) : steps;
 }
 
+/** Whether a query only reads and writes rows, so that it cannot end a transaction by itself. */
+export const isDataQuery = (sql: string, dialect: ServerDialect): boolean =>
+  statementsOf(sql, dialect).every(({ text }) => PLAIN_WORK.test(text));
+
 /** Spares most queries the scan. */
 function isOnePlainStatement(sql: string): boolean {
   if (!PLAIN_WORK.test(sql)) return false;

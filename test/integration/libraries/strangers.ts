@@ -297,9 +297,23 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address,
       expect(await withdraw()).toBe('paid');
     });
 
+    it('a lock writes nothing if only a row was rejected', async () => {
+      const { sql, withdraw, accounts } = await begun();
+      const id = randomUUID();
+      await expect(sql('/* a */ INSERT INTO counter VALUES (NULL, NULL)')).rejects.toThrow('cannot be null');
+      await expect(withdraw(id).finally(() => sql('COMMIT'))).rejects.toThrow(UNFOLLOWED);
+      expect(await accounts.ledger.count(sql, id)).toBe(0);
+    });
+
+    it('a column is not taken for the state', async () => {
+      const { sql, withdraw } = await begun();
+      await sql('ROLLBACK').then(() => sql('SELECT 1 AS serverStatus'));
+      expect(await withdraw()).toBe('paid');
+    });
+
     it('a lock with a single statement fails if the transaction has survived', async () => {
       const { sql, locks } = await begun();
-      await expect(sql('SELECT * FROM absent')).rejects.toThrow('absent');
+      await expect(sql('CALL absent()')).rejects.toThrow('absent');
       await expect(locks.withLock('a', () => sql('DO 1'))).rejects.toThrow(UNFOLLOWED);
       await sql('ROLLBACK');
     });
