@@ -14,6 +14,8 @@ export interface DriverTransaction {
   readonly dialect: DriverConnection['dialect'];
   readonly tx: object;
   readonly since: number;
+  /** Whether it may have begun before the watch, which older drivers do not show. */
+  readonly mayBeOlder?: boolean;
   readonly owner: object | undefined;
   readonly begunIn: WatchedCall | undefined;
   /** A lock under which it has worked, and before whose end it must commit. */

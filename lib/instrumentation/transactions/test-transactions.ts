@@ -18,7 +18,15 @@ export function allowTestTransaction(): void {
   for (const enclosing of startingTransactions()) void enclosing.end();
 }
 
-export const hasBegunInTest = ({ since }: { readonly since: number }): boolean => since < allowedUntil;
+export function hasBegunInTest({
+  since,
+  mayBeOlder,
+}: {
+  readonly since: number;
+  readonly mayBeOlder?: boolean;
+}): boolean {
+  return (mayBeOlder ? 0 : since) < allowedUntil;
+}
 
 /** If so, an argument cannot be judged: it does not show when its transaction began, and may be only a savepoint. */
 export const hasTestTransactions = (): boolean => allowedUntil > 0;
