@@ -34,7 +34,7 @@ export const SHARED_QUEUE =
 
 export const USED_FROM_OUTSIDE = `it has used a transaction from outside its async context, so the lock would end before the commit. ${SHARED_QUEUE}. Do the same with the listener of a stream or an emitter. ${IN_TESTS}. ${UNRELATED}`;
 
-export const LEFT_OPEN = `it has left a transaction open, and its lock has ended before the commit, so that was rolled back. ${KEEP_LOCKS}. ${UNRELATED}`;
+export const LEFT_OPEN = `it has left a transaction open, and its lock has ended before the commit, so that was rolled back. ${KEEP_LOCKS}. ${SHARED_QUEUE}. ${UNRELATED}`;
 
 export const RECORD_IN_TRANSACTION =
   'it was called in an open transaction, whose rollback would undo the work and leave the record. Begin the transaction ' +

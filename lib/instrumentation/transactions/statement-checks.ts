@@ -63,8 +63,8 @@ function refusalOfOutlasting(
   isOfOtherContext: boolean,
 ): Error | undefined {
   const hasBegunInOtherCall = begunIn !== undefined && !begunIn.hasEnded && !call.isWithin(begunIn);
-  // A followed transaction with a lock of its own has most likely sent the statement itself.
-  if (isOfOtherContext && (hasBegunInOtherCall || (owner as Transaction).kept.size > 0)) return undefined;
+  // A followed transaction with a running call of its own has most likely sent the statement from that.
+  if (isOfOtherContext && (hasBegunInOtherCall || WatchedCall.isRunningIn(owner as Transaction))) return undefined;
   const problem = isOfOtherContext && call.kind === 'lock' ? USED_FROM_OUTSIDE : call.problemOfUse;
   const stack = asyncStack();
   // The stack does not show which call awaits the statement.

@@ -12,6 +12,9 @@ import { RECORD_IN_TRANSACTION, USED_UNFOLLOWED } from './refusals.js';
 
 const calls = new AsyncContext<WatchedCall>('call');
 
+/** The number of running calls in each transaction. */
+const running = new WeakMap<Transaction, number>();
+
 interface WatchedCallOptions {
   readonly kind: 'lock' | 'record';
   readonly callSite: string;
@@ -59,6 +62,10 @@ export class WatchedCall {
     return calls.get();
   }
 
+  static isRunningIn(transaction: Transaction): boolean {
+    return (running.get(transaction) ?? 0) > 0;
+  }
+
   /** Whether a stack trace shows that the body of some call runs or awaits its code. */
   static isOn(stack: readonly NodeJS.CallSite[]): boolean {
     return stack.some((frame) => frame.getFunctionName() === WatchedCall.runWatchedBody.name);
@@ -67,6 +74,7 @@ export class WatchedCall {
   /** Fails with the refusal of a statement, even if an ORM has wrapped it or the body has caught it. */
   static async runWatchedBody<T>(options: WatchedCallOptions, body: () => T | PromiseLike<T>): Promise<T> {
     const call = new WatchedCall(options);
+    call.#count(1);
     let result: T;
     try {
       result = await calls.run(call, () => Promise.resolve(body()));
@@ -74,6 +82,7 @@ export class WatchedCall {
       throw call.#problem === undefined ? error : call.refuse(call.#problem);
     } finally {
       call.hasEnded = true;
+      call.#count(-1);
     }
     // Another caller's statement comes together with one of this call's. Without any other, it was this call's.
     const problem = call.#problem ?? (call.hasAllowedStatement ? undefined : call.#doubt);
@@ -98,5 +107,9 @@ export class WatchedCall {
 
   isWithin(other: WatchedCall): boolean {
     return this === other || (this.outer?.isWithin(other) ?? false);
+  }
+
+  #count(change: number): void {
+    if (this.transaction) running.set(this.transaction, (running.get(this.transaction) ?? 0) + change);
   }
 }

@@ -153,7 +153,11 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address,
           orm.transaction(db, COMMITTED, (tx) =>
             first(() => withdraw(tx)).finally(() => isBound || secondHasEnded.promise),
           ),
-          orm.transaction(db, COMMITTED, (tx) => second(() => withdraw(tx))).catch(String),
+          orm
+            .transaction(db, COMMITTED, (tx) =>
+              locks.withLock('order', () => undefined).then(() => second(() => withdraw(tx))),
+            )
+            .catch(String),
         ];
         secondHasEnded.resolve(outcomes[1]);
         expect(await Promise.all(outcomes)).toEqual(isBound ? ONCE : ['paid', expect.stringMatching(FROM_OUTSIDE)]);
