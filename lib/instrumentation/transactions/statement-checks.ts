@@ -62,16 +62,20 @@ function refusalOfOutlasting(
   call: WatchedCall,
   isOfOtherContext: boolean,
 ): Error | undefined {
-  const hasBegunInOtherCall = begunIn !== undefined && !begunIn.hasEnded && !call.isWithin(begunIn);
-  // A followed transaction with a running call of its own has most likely sent the statement from that.
-  if (isOfOtherContext && (hasBegunInOtherCall || WatchedCall.isRunningIn(owner as Transaction))) return undefined;
   const problem = isOfOtherContext && call.kind === 'lock' ? USED_FROM_OUTSIDE : call.problemOfUse;
   const stack = asyncStack();
-  // The stack does not show which call awaits the statement.
-  if (!hasBegunInOtherCall && WatchedCall.isOn(stack)) return call.refuse(problem);
+  const isAwaited = WatchedCall.isOn(stack);
+  // The stack does not show which call awaits the statement, so it can be that other one.
+  const hasOtherCall =
+    (begunIn !== undefined && !begunIn.hasEnded && !call.isWithin(begunIn)) ||
+    (isOfOtherContext && WatchedCall.isRunningIn(owner as Transaction));
+  if (hasOtherCall) {
+    if (isAwaited || !isOfOtherContext) call.doubt(problem);
+    return undefined;
+  }
+  if (isAwaited) return call.refuse(problem);
   // Prisma 7 sends all statements of one tick in the async context of the first.
-  const isBatched = stack.some((frame) => PRISMA_ADAPTER.test(frame.getFileName() ?? ''));
-  if (isBatched || hasBegunInOtherCall) call.doubt(problem);
+  if (stack.some((frame) => PRISMA_ADAPTER.test(frame.getFileName() ?? ''))) call.doubt(problem);
   else if (!isOfOtherContext) call.refuse(`${problem}. ${SHARED_QUEUE}`);
   // A queue may have run the whole call in the context of another transaction.
   else if (call.transaction !== undefined) call.doubt(problem);

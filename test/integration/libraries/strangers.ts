@@ -246,6 +246,20 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address,
       expect(await accounts.ledger.count(sql, id)).toBe(0);
     });
 
+    it('fails in the followed transaction of another locked call', async () => {
+      const orm = ORMS['TypeORM']!;
+      const { db, locks, accounts } = await start('TypeORM', orm.query);
+      const [queue, id] = [new Bottleneck(), randomUUID()];
+      cleanUps.push(() => queue.disconnect());
+      const outside = AsyncResource.bind((tx: object) =>
+        queue.schedule(() => locks.withLock(id, () => accounts.unlocked(tx, id))),
+      );
+      await expect(locks.withLock('order', () => orm.transaction(db, COMMITTED, outside))).rejects.toThrow(
+        FROM_OUTSIDE,
+      );
+      expect(await accounts.ledger.count(db, id)).toBe(0);
+    });
+
     it('fails in the manual transaction of another locked call', async () => {
       const { sql, locks, withdraw } = await connect();
       const outside = AsyncResource.bind(() => withdraw());
