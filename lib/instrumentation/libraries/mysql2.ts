@@ -64,11 +64,12 @@ class Mysql2Watch {
   readonly #history = new MysqlHistory(() => this.#status);
   /** The flags of the last reply that had any. */
   #repliedStatus: number | undefined;
-  /** Set until the next reply with flags. */
-  #stateAfterError: ConnectionState | undefined;
+  /** Set after an error, and at first on older versions, until the next reply with flags. */
+  #stateWithoutFlags: ConnectionState | undefined;
   #sent = 0;
 
   constructor(private readonly connection: Mysql2Connection) {
+    if (this.#status === undefined) this.#stateWithoutFlags = 'unknown';
     this.#watched = new WatchedConnection({ dialect: 'mysql', tx: connection }, this.#state);
   }
 
@@ -107,14 +108,14 @@ class Mysql2Watch {
     // The last row of a result can have a column of that name.
     const isHeader = (Object(header) as { constructor?: { name: string } }).constructor?.name === 'ResultSetHeader';
     const { serverStatus } = isHeader ? (header as Mysql2Connection) : this.connection;
-    if (serverStatus !== undefined) [this.#repliedStatus, this.#stateAfterError] = [serverStatus, undefined];
+    if (serverStatus !== undefined) [this.#repliedStatus, this.#stateWithoutFlags] = [serverStatus, undefined];
   }
 
   /** An error has no flags. A statement such as `CREATE TABLE` commits even if it fails. */
   #noteError(error: unknown, sql: string): void {
     const { errno = 0 } = error as { readonly errno?: number };
-    if (errno === DEADLOCK) this.#stateAfterError = 'idle';
-    else if (MAY_ROLL_BACK.includes(errno) || !isDataQuery(sql, 'mysql')) this.#stateAfterError = 'unknown';
+    if (errno === DEADLOCK) this.#stateWithoutFlags = 'idle';
+    else if (MAY_ROLL_BACK.includes(errno) || !isDataQuery(sql, 'mysql')) this.#stateWithoutFlags = 'unknown';
   }
 
   get #status(): number | undefined {
@@ -122,6 +123,6 @@ class Mysql2Watch {
   }
 
   get #state(): ConnectionState {
-    return this.#stateAfterError ?? ((this.#status ?? 0) & MYSQL_STATUS.inTransaction ? 'open' : 'idle');
+    return this.#stateWithoutFlags ?? ((this.#status ?? 0) & MYSQL_STATUS.inTransaction ? 'open' : 'idle');
   }
 }

@@ -40,7 +40,7 @@ export class WatchedConnection {
   #isInDoubt = false;
   /** The call that has sent a statement during that doubt. */
   #uncheckedCall: WatchedCall | undefined;
-  #hasReplied = false;
+  #hasKnownState = false;
   /** Whether a commit has been sent, and not answered. */
   isCommitting = false;
 
@@ -86,8 +86,9 @@ export class WatchedConnection {
     if (!isLast) return;
     if (state === 'idle') this.#open = undefined;
     else if (state === 'open' && this.#open) refusalOfWork(this.#open, this.#uncheckedCall);
-    else if (state === 'open') this.#setOpen({ ...(this.#possible ?? this.#create()), mayBeOlder: !this.#hasReplied });
-    this.#hasReplied = true;
+    else if (state === 'open')
+      this.#setOpen({ ...(this.#possible ?? this.#create()), mayBeOlder: !this.#hasKnownState });
+    this.#hasKnownState ||= state !== 'unknown';
     // An idle connection must not keep the request of its last query in memory.
     this.#possible = this.#uncheckedCall = undefined;
     this.#isInDoubt = state === 'unknown' && this.#open !== undefined;
