@@ -29,7 +29,7 @@ const LEVEL = /^(?:begin|start|set\s+transaction)\b.*?\bisolation\s+level\s+(\w+
 
 /** Classifies a query, which can have several statements. Unknown ones count as work. */
 export function stepsOf(sql: unknown, dialect: ServerDialect): readonly Step[] {
-  if (typeof sql !== 'string' || isOnePlainStatement(sql)) return WORK;
+  if (typeof sql !== 'string' || isOnePlainStatement(sql, dialect)) return WORK;
   const statements = statementsOf(sql, dialect);
   const steps = statements.flatMap((statement) => stepsOfStatement(statement, dialect));
   // An error skips the statements after it.
@@ -41,10 +41,12 @@ export const isDataQuery = (sql: string, dialect: ServerDialect): boolean =>
   statementsOf(sql, dialect).every(({ text }) => PLAIN_WORK.test(text));
 
 /** Spares most queries the scan. */
-function isOnePlainStatement(sql: string): boolean {
+function isOnePlainStatement(sql: string, dialect: ServerDialect): boolean {
   if (!PLAIN_WORK.test(sql)) return false;
   const semicolon = sql.indexOf(';');
-  return semicolon < 0 || semicolon === sql.trimEnd().length - 1;
+  if (semicolon < 0) return true;
+  const rest = sql.slice(semicolon + 1);
+  return !rest.includes(';') && statementsOf(rest, dialect).length === 0;
 }
 
 function stepsOfStatement({ text, isConditional }: SqlStatement, dialect: ServerDialect): readonly Step[] {
