@@ -135,7 +135,7 @@ export interface LockOptions extends Omit<AcquireOptions, 'template'> {
    * The effect of a lost lock, besides aborting `lock.signal`. Default `rollback`.
    *
    * - `rollback`: a transaction that keeps the lock, or runs under it, fails with `LockLostError` instead of
-   *   committing, unless `maxHold` has ended the lock.
+   *   committing, unless `maxHold` has ended the lock. The code after `acquire()` does not count as running under it.
    * - `report`: such a transaction commits.
    * - `throw`: like `rollback`, even after `maxHold`. Any call whose callback succeeded also fails with
    *   `LockLostError`, which carries the `result`.
