@@ -20,7 +20,7 @@ const UPGRADED = [
 const SPECS = [
   'test/(unit|e2e|contract)/',
   'test/integration/private-apis',
-  'test/integration/(nest|libraries|pools|transaction|process|idempotency)/',
+  'test/integration/(nest|libraries|instrumentation|pools|transaction|process|idempotency)/',
   'test/integration/fencing/fencing',
   'test/integration/conformance/(better-sqlite3|redis.node-redis)',
   'test/(integration|nightly)/conformance/(redis-cluster|redis-sentinel|redis.other-clients|redlock.mixed-clients)',

@@ -106,12 +106,12 @@ export function strangers(dialect: 'postgres' | 'mysql', address: () => Address,
   describe('a transaction that does not begin plainly', () => {
     const begins =
       dialect === 'mysql'
-        ? ['START TRANSACTION WITH CONSISTENT SNAPSHOT', 'EXECUTE start_it']
+        ? ['START TRANSACTION WITH CONSISTENT SNAPSHOT', 'CALL start_it()']
         : ['BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1'];
 
     it.each(begins)('belongs to the code that has sent %s', async (begin) => {
       const { sql, withdraw } = await connect();
-      if (dialect === 'mysql') await sql("PREPARE start_it FROM 'START TRANSACTION'");
+      if (begin.startsWith('CALL')) await sql('CREATE PROCEDURE start_it() START TRANSACTION');
       const checkout = keepLocks(() => sql(begin).then(() => withdraw().finally(() => sql('COMMIT'))));
       await expect(checkout).rejects.toThrow(OLD_SNAPSHOT);
     });
