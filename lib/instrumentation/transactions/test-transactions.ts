@@ -1,6 +1,7 @@
 // The transactions that a test has begun, and will roll back. They look like the fault that the checks refuse.
 import { startingTransactions } from '../../core/engine/transactions/transaction.js';
 import { nextMoment } from '../../utils/moment.js';
+import type { DriverTransaction } from './statement-checks.js';
 
 /** A driver's transaction that has begun before this moment is a test's. */
 let allowedUntil = 0;
@@ -18,15 +19,8 @@ export function allowTestTransaction(): void {
   for (const enclosing of startingTransactions()) void enclosing.end();
 }
 
-export function hasBegunInTest({
-  since,
-  mayBeOlder,
-}: {
-  readonly since: number;
-  readonly mayBeOlder?: boolean;
-}): boolean {
-  return (mayBeOlder ? 0 : since) < allowedUntil;
-}
+export const hasBegunInTest = ({ since, mayBeOlder }: DriverTransaction): boolean =>
+  (mayBeOlder ? 0 : since) < allowedUntil;
 
-/** If so, an argument cannot be judged: it does not show when its transaction began, and may be only a savepoint. */
+/** Arguments are then not checked, because one does not show when its transaction began, and can be a savepoint. */
 export const hasTestTransactions = (): boolean => allowedUntil > 0;
