@@ -11,6 +11,7 @@ const logger = escapingLogger('LockModule');
 /** Follows the transactions and the events of an application, while one of its modules has `instrument`. */
 @Injectable()
 export class Instrumenter implements StartupParticipant {
+  /** The function that `install()` has returned to each module that is still open. */
   private readonly modules = new Set<object>();
   private installation: Installation | undefined;
 
@@ -39,7 +40,7 @@ export class Instrumenter implements StartupParticipant {
     return remove;
   }
 
-  /** Earlier only if a provider needs it: a subscription would keep each test's unclosed module in memory. */
+  /** Not in `install()`: a subscription would keep each module in memory that a test compiles and never closes. */
   beforeInit(): void {
     this.installation?.subscribe();
   }

@@ -37,6 +37,14 @@ export const MYSQL_PLAIN = {
 /** The flags of `serverStatus`, which a result set lacks. */
 export const MYSQL_STATUS = { inTransaction: 1, autocommit: 2 } as const;
 
+/** The errors with which InnoDB can roll back a transaction. Only a deadlock always does. */
+export const MYSQL_ERRNO = {
+  changedSinceSnapshot: 1020,
+  lockWaitTimeout: 1205,
+  lockTableFull: 1206,
+  deadlock: 1213,
+} as const;
+
 // The driver's configuration decides the type of a value, so the readers accept every equivalent form. They throw for
 // any other, because it leaves the state of the lock unknown.
 

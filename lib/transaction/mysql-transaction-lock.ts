@@ -5,7 +5,7 @@ import { hexHash, hexText } from '../sql-access/key-hash.js';
 import { saysTransactionEnded, serverError } from '../sql-access/library-errors.js';
 import { IS_READ_ONLY, TOKEN_ROWS } from '../sql-access/mysql-fragments.js';
 import { sendMarked, type SeenTransaction } from '../sql-access/mysql-marks.js';
-import { readBigint, readBoolean, readNumber, readText } from '../sql-access/results.js';
+import { MYSQL_ERRNO, readBigint, readBoolean, readNumber, readText } from '../sql-access/results.js';
 import type { Row } from '../sql-access/tables/declaration.js';
 import { engineHazard } from '../sql-access/tables/mysql-ddl.js';
 import { section } from '../utils/pages.js';
@@ -21,9 +21,6 @@ import type { TransactionLockDialect, TransactionLock } from './transaction-lock
 
 // https://dev.mysql.com/doc/mysql-errors/8.0/en/server-error-reference.html and
 // https://mariadb.com/kb/en/mariadb-error-codes/
-const CHANGED_SINCE_SNAPSHOT = 1020;
-const LOCK_WAIT_TIMEOUT = 1205;
-const DEADLOCK = 1213;
 const NOT_PREPARED = 1295;
 const NO_SAVEPOINT = 1305;
 const STATEMENT_TIMEOUT = 1969;
@@ -230,21 +227,21 @@ function explain(
   if (state === undefined) return undefined;
   const rolledBack = state === 'rolled-back';
   switch (errno) {
-    case DEADLOCK:
+    case MYSQL_ERRNO.deadlock:
       return deadlock(key, state, ROLLED_BACK_ADVICE, error);
-    case LOCK_WAIT_TIMEOUT:
+    case MYSQL_ERRNO.lockWaitTimeout:
     case STATEMENT_TIMEOUT:
       if (!rolledBack) return lock.contended();
       return new LockTransactionError(
         `"${key}" is locked by another owner, and ` +
-          (session?.rollsBackOnTimeout && errno === LOCK_WAIT_TIMEOUT
+          (session?.rollsBackOnTimeout && errno === MYSQL_ERRNO.lockWaitTimeout
             ? `the server rolls back the whole transaction for that (innodb_rollback_on_timeout). ${ROLLED_BACK_ADVICE}.`
             : `the transaction was rolled back during the wait. ${SHORTEN_WAIT}.`),
         'timeout',
         state,
         { key, cause: error },
       );
-    case CHANGED_SINCE_SNAPSHOT:
+    case MYSQL_ERRNO.changedSinceSnapshot:
       return new LockTransactionError(
         `"${key}" was not locked: its row is newer than the transaction's snapshot (innodb_snapshot_isolation). ` +
           (rolledBack ? ROLLED_BACK_ADVICE : 'Roll back and run the transaction again') +

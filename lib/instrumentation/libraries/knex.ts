@@ -13,7 +13,7 @@ function follow(db: unknown): void {
   const begin = aroundBegin();
   wrap(db, ['transaction'], (method, args, self) => {
     const transaction = begin(method, args, self) as Promise<unknown>;
-    // It bypasses then(), so the rejection would count as unhandled.
+    // asCallback() reads Knex's own promise, so a rejection of ours would count as unhandled.
     wrap(transaction, ['asCallback'], (asCallback, given) => {
       transaction.catch(() => undefined);
       return asCallback(given);

@@ -49,7 +49,7 @@ export const mongodbDriver: Driver = {
       );
     wrap(prototype, ['startTransaction'], (start, args, session) => {
       const watched = watchOf(session);
-      // It throws instead of beginning a second one.
+      // First, because the driver throws if the session is already in a transaction.
       const result = start(args);
       watched.admit([{ kind: 'begin' }]);
       return result;

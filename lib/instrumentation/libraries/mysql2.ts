@@ -1,5 +1,5 @@
 import { errorMonitor, type EventEmitter } from 'node:events';
-import { MYSQL_STATUS } from '../../sql-access/results.js';
+import { MYSQL_ERRNO, MYSQL_STATUS } from '../../sql-access/results.js';
 import { withCurrentValues } from '../../utils/async-context.js';
 import { prototypeWith } from '../../utils/members.js';
 import type { ConnectionState, Driver } from '../transactions/driver.js';
@@ -8,9 +8,7 @@ import { isDataQuery, stepsOf } from '../transactions/steps.js';
 import { WatchedConnection, type Refusal } from '../transactions/watched-connection.js';
 import { wrap } from '../wrappers.js';
 
-const DEADLOCK = 1213;
-/** A row newer than the snapshot, a lock wait timeout and a full lock table. They roll back under some settings. */
-const MAY_ROLL_BACK = [1020, 1205, 1206];
+const MAY_ROLL_BACK: readonly number[] = Object.values(MYSQL_ERRNO);
 
 interface Mysql2Connection {
   /** Both are private. Older versions have the status only in their replies. */
@@ -105,7 +103,7 @@ class Mysql2Watch {
   }
 
   #noteSuccess(header: unknown): void {
-    // The last row of a result can have a column of that name.
+    // It can also be the last row of a result, with a column named serverStatus.
     const isHeader = (Object(header) as { constructor?: { name: string } }).constructor?.name === 'ResultSetHeader';
     const { serverStatus } = isHeader ? (header as Mysql2Connection) : this.connection;
     if (serverStatus !== undefined) [this.#repliedStatus, this.#stateWithoutFlags] = [serverStatus, undefined];
@@ -114,7 +112,7 @@ class Mysql2Watch {
   /** An error has no flags. A statement such as `CREATE TABLE` commits even if it fails. */
   #noteError(error: unknown, sql: string): void {
     const { errno = 0 } = error as { readonly errno?: number };
-    if (errno === DEADLOCK) this.#stateWithoutFlags = 'idle';
+    if (errno === MYSQL_ERRNO.deadlock) this.#stateWithoutFlags = 'idle';
     else if (MAY_ROLL_BACK.includes(errno) || !isDataQuery(sql, 'mysql')) this.#stateWithoutFlags = 'unknown';
   }
 

@@ -3,7 +3,14 @@ import { Transaction } from '../../core/engine/transactions/transaction.js';
 import { optionError } from '../../core/options/index.js';
 import { asyncStack } from '../../utils/async-stack.js';
 import type { DriverConnection } from './driver.js';
-import { LEFT_OPEN, OLD_SNAPSHOT, SHARED_QUEUE, USED_FROM_OUTSIDE } from './refusals.js';
+import {
+  LEFT_OPEN,
+  OLD_SNAPSHOT,
+  RECORD_IN_TRANSACTION,
+  SHARED_QUEUE,
+  USED_FROM_OUTSIDE,
+  USED_UNFOLLOWED,
+} from './refusals.js';
 import { hasBegunInTest } from './test-transactions.js';
 import { WatchedCall } from './watched-call.js';
 
@@ -62,18 +69,19 @@ function refusalOfOutlasting(
   call: WatchedCall,
   isOfOtherContext: boolean,
 ): Error | undefined {
-  const problem = isOfOtherContext && call.kind === 'lock' ? USED_FROM_OUTSIDE : call.problemOfUse;
-  const stack = asyncStack();
-  const isAwaited = WatchedCall.isOn(stack);
-  // The stack does not show which call awaits the statement, so it can be that other one.
+  const problemOfLock = isOfOtherContext ? USED_FROM_OUTSIDE : USED_UNFOLLOWED;
+  const problem = call.kind === 'lock' ? problemOfLock : RECORD_IN_TRANSACTION;
   const hasOtherCall =
     (begunIn !== undefined && !begunIn.hasEnded && !call.isWithin(begunIn)) ||
     (isOfOtherContext && WatchedCall.isRunningIn(owner as Transaction));
+  // The transaction has a locked call of its own, and the stack does not show which of the two awaits the statement.
   if (hasOtherCall) {
-    if (isAwaited || !isOfOtherContext) call.doubt(problem);
+    // After an allowed statement, a doubt has no effect, so the stack is not read.
+    if (!call.hasAllowedStatement && (!isOfOtherContext || WatchedCall.isAwaiting(asyncStack()))) call.doubt(problem);
     return undefined;
   }
-  if (isAwaited) return call.refuse(problem);
+  const stack = asyncStack();
+  if (WatchedCall.isAwaiting(stack)) return call.refuse(problem);
   // Prisma 7 sends all statements of one tick in the async context of the first.
   if (stack.some((frame) => PRISMA_ADAPTER.test(frame.getFileName() ?? ''))) call.doubt(problem);
   else if (!isOfOtherContext) call.refuse(`${problem}. ${SHARED_QUEUE}`);

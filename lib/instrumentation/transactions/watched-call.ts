@@ -8,7 +8,6 @@ import { optionError } from '../../core/options/index.js';
 import { AsyncContext } from '../../utils/async-context.js';
 import { nextMoment } from '../../utils/moment.js';
 import type { InterceptedRequest } from './owner.js';
-import { RECORD_IN_TRANSACTION, USED_UNFOLLOWED } from './refusals.js';
 
 const calls = new AsyncContext<WatchedCall>('call');
 
@@ -66,8 +65,8 @@ export class WatchedCall {
     return (running.get(transaction) ?? 0) > 0;
   }
 
-  /** Whether a stack trace shows that the body of some call runs or awaits its code. */
-  static isOn(stack: readonly NodeJS.CallSite[]): boolean {
+  /** Whether the body of any call runs or awaits the code at the top of `stack`. It is found by its method's name. */
+  static isAwaiting(stack: readonly NodeJS.CallSite[]): boolean {
     return stack.some((frame) => frame.getFunctionName() === WatchedCall.runWatchedBody.name);
   }
 
@@ -84,15 +83,10 @@ export class WatchedCall {
       call.hasEnded = true;
       call.#count(-1);
     }
-    // Another caller's statement comes together with one of this call's. Without any other, it was this call's.
+    // If the call has sent no other statement, the doubtful one was most likely its own.
     const problem = call.#problem ?? (call.hasAllowedStatement ? undefined : call.#doubt);
     if (problem !== undefined) throw call.refuse(problem);
     return result;
-  }
-
-  /** What is wrong with its use of a transaction that began before it. */
-  get problemOfUse(): string {
-    return this.kind === 'lock' ? USED_UNFOLLOWED : RECORD_IN_TRANSACTION;
   }
 
   /** Fails the call. Returns a new error each time, because some libraries rewrite the message of a statement's. */
@@ -100,7 +94,7 @@ export class WatchedCall {
     return optionError(this.callSite, (this.#problem ??= problem));
   }
 
-  /** Notes a statement that may be another caller's. It fails the call only if that sends no allowed one. */
+  /** Notes a statement that may be another caller's. The call then fails, unless it also sends an allowed statement. */
   doubt(problem: string): void {
     this.#doubt ??= problem;
   }

@@ -32,7 +32,7 @@ export interface Refusal {
  */
 export class WatchedConnection {
   #open: DriverTransaction | undefined;
-  /** The transaction that the last statement has begun if the server says so, although its text does not. */
+  /** Becomes the open transaction if the reply shows that the last statement has begun one, as a `CALL` can. */
   #possible: DriverTransaction | undefined;
   /** On MySQL, the level is set before the begin. */
   #nextLevel: string | undefined;
@@ -40,6 +40,7 @@ export class WatchedConnection {
   #isInDoubt = false;
   /** The call that has sent a statement during that doubt. */
   #uncheckedCall: WatchedCall | undefined;
+  /** Whether any reply has shown the state since the watch began. */
   #hasKnownState = false;
   /** Whether a commit has been sent, and not answered. */
   isCommitting = false;
@@ -48,7 +49,7 @@ export class WatchedConnection {
     private readonly connection: DriverConnection,
     state: ConnectionState,
   ) {
-    // It has begun before the watch.
+    // The transaction has begun before the watch, so it is older than any call.
     if (state === 'open') this.#open = { ...connection, since: 0, snapshotAt: 0, owner: undefined, begunIn: undefined };
   }
 
@@ -85,6 +86,7 @@ export class WatchedConnection {
     if (isLast || state === 'idle') this.isCommitting = false;
     if (!isLast) return;
     if (state === 'idle') this.#open = undefined;
+    // The statement has already run, so a refusal only fails its call.
     else if (state === 'open' && this.#open) refusalOfWork(this.#open, this.#uncheckedCall);
     else if (state === 'open')
       this.#setOpen({ ...(this.#possible ?? this.#create()), mayBeOlder: !this.#hasKnownState });
@@ -139,7 +141,7 @@ export class WatchedConnection {
     this.#open = transaction;
     const { owner } = transaction;
     if (owner) connectionsOfOwner.getOrInsertComputed(owner, () => new Set()).add(this);
-    // Only the watch can stop the commit in keepLocks(), and a shutdown that does not wait for it revokes its locks.
+    // A shutdown can revoke the locks of keepLocks(). The driver must then stay wrapped, to refuse the commit.
     if (owner instanceof Transaction && owner.isOpen && owner.commitsInCallback) owner.onEnd ??= Changes.keep();
   }
 }
